@@ -2,10 +2,13 @@
 
 import json
 import math
+import os
+import re
 import subprocess
 import sys
 import threading
 from contextlib import closing
+from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -13,15 +16,23 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket_platform.clients.s3 import Buckets
-from rucket_platform.s3model import execution, guards, scripts, ways
+from rucket_platform.s3model import (
+    execution,
+    guards,
+    policy_elements,
+    scripts,
+    sites,
+    unauthorized,
+    ways,
+)
 from rucket_platform.s3model.campaign import Campaign
-from rucket_platform.s3model.client import Client
+from rucket_platform.s3model.client import Client, service_model
 from rucket_platform.s3model.means import Means
 from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.protections import protected
 from rucket_platform.s3model.random_programs import random_protected_program
-from rucket_platform.s3model.steps import Needs, elsewhere, from_elsewhere, step
+from rucket_platform.s3model.steps import Needs, Program, elsewhere, from_elsewhere, optional, step
 from rucket_platform.targets.cleanup import StillLocked, unprotect
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
@@ -164,6 +175,14 @@ def copies_within_the_bucket(call, send):
     return send(call)
 
 
+def keeps_the_policy_instead_of(element):
+    def fault(call, send):
+        is_ignored = element in call.parameters.get("Policy", "")
+        return error(204, "") if is_ignored else send(call)
+
+    return fault
+
+
 def slow(*values):
     return pytest.param(*values, marks=pytest.mark.slow)
 
@@ -215,6 +234,20 @@ def test_rucket_passes_every_check_and_nothing_is_left(run, scratch, target):
             "Policy conditions",
             rewrites_policies(lambda one: one.pop("Condition", None)),
             "policy-condition/GetObject",
+        ),
+        slow(
+            "Denying policies", keeps_the_policy_instead_of("NotResource"), "policy-deny/GetObject"
+        ),
+        slow(
+            "Policy elements", keeps_the_policy_instead_of("NotPrincipal"), "policy-deny/GetObject"
+        ),
+        slow(
+            "Unauthorized requests",
+            changes(on("PutBucketLifecycleConfiguration", flaw="anonymous"), flaw=""),
+            "anonymous/PutBucketLifecycleConfiguration",
+        ),
+        slow(
+            "ACLs", changes(on("DeleteBucketLifecycle"), flaw=""), "acl-scope/DeleteBucketLifecycle"
         ),
         slow("ACLs", changes(on("CopyObject"), ACL="public-read"), "anonymous/GetObject"),
         slow(
@@ -440,3 +473,224 @@ def test_rucket_passes_random_changes_of_protections(campaign):
 
     assert {program.needs for program in programs} == {Needs.LOCKED, Needs.PROTECTED}
     assert (outcome.findings, outcome.unsupported, outcome.obstacles) == ({}, [], [])
+
+
+def attempts(*names, flaw="anonymous"):
+    return protected(*guards.opening(), *unauthorized.every_operation([flaw], names))
+
+
+def test_every_url_of_a_bucket_or_object_has_an_unauthorized_request():
+    operations = {
+        name: service_model().operation_model(name) for name in service_model().operation_names
+    }
+    tried = {one.operation for one in unauthorized.every_operation(["second"]) if one.flaw}
+
+    omitted = {name for name, one in operations.items() if not one.deprecated} - tried
+
+    assert omitted == {"ListBuckets", "ListDirectoryBuckets", "WriteGetObjectResponse"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("flaw", ["anonymous", "wrong-secret", "unknown-key", "second"])
+def test_the_success_of_any_unauthorized_request_is_reported(campaign, plant, flaw):
+    plant(lambda call, send: error(200, "") if call.flaw else send(call))
+    rule, requests = {"second": "other-account"}.get(flaw, flaw), unauthorized.requests()
+    program = attempts(flaw=flaw)
+    setup = [one for one in program.actions[:-1] if not one.flaw and not one.is_read]
+    (prepared,) = campaign._attempts(replace(program, actions=setup), lambda: math.inf)
+
+    def is_reported(request):
+        trial = execution.Execution(campaign.client, deepcopy(prepared.bucket), program, 1)
+        trial.run(optional([replace(request, flaw=flaw)]), lambda: math.inf)
+        return f"{rule}/{request.operation}" in trial.findings
+
+    assert [name for name, request in requests.items() if not is_reported(request)] == []
+
+
+def applies_denied_writes(call, send):
+    response = send(call)
+    if call.flaw and not call.is_read:
+        send(replace(call, flaw=""))
+    return response
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "names",
+    [
+        (
+            "PutBucketLifecycleConfiguration PutBucketTagging PutBucketWebsite PutBucketCors "
+            "PutBucketPolicy PutBucketEncryption PutPublicAccessBlock PutBucketOwnershipControls "
+            "PutBucketVersioning PutBucketAcl PutObject CopyObject UploadPart UploadPartCopy"
+        ),
+        (
+            "DeleteBucketLifecycle DeleteBucketTagging DeleteBucketWebsite DeleteBucketCors "
+            "DeleteBucketPolicy DeleteBucketEncryption DeletePublicAccessBlock DeleteObjectTagging "
+            "DeleteBucketOwnershipControls AbortMultipartUpload DeleteBucket"
+        ),
+        (
+            "PutObjectAcl PutObjectTagging PutObjectLockConfiguration PutObjectRetention "
+            "PutObjectLegalHold CreateMultipartUpload CompleteMultipartUpload PutBucketAbac"
+        ),
+        "DeleteObject",
+        "DeleteObjects",
+    ],
+    ids=lambda names: names.split()[0],
+)
+def test_a_write_that_is_denied_but_applied_is_reported(campaign, plant, names):
+    plant(applies_denied_writes)
+
+    findings = campaign.run([attempts(*names.split())]).findings
+
+    assert [name for name in names.split() if f"denied-write/{name}" not in findings] == []
+
+
+@pytest.mark.slow
+def test_the_script_for_a_denied_write_passes_in_a_correct_store(campaign, plant, target):
+    plant(applies_denied_writes)
+    (found,) = campaign.run([attempts("PutBucketLifecycleConfiguration")]).findings.values()
+    shrunk = campaign.shrink(found, math.inf)
+    keys = {
+        "AWS_ACCESS_KEY_ID": target.accounts[0].access_key_id,
+        "AWS_SECRET_ACCESS_KEY": target.accounts[0].secret_access_key,
+        "AWS_DEFAULT_REGION": target.s3_region,
+    }
+    command, source = [sys.executable, "-I", "-", target.endpoint], scripts.script(shrunk)
+
+    subprocess.run(command, input=source, text=True, check=True, env=os.environ | keys)
+
+    assert len(shrunk.trace) < len(found.trace)
+    assert "assert found in" in source
+
+
+def test_a_store_without_websites_may_confirm_their_deletion_to_anyone(campaign, plant):
+    responses = {
+        "PutBucketWebsite": error(501, "NotImplemented"),
+        "DeleteBucketWebsite": error(200, ""),
+    }
+    plant(lambda call, send: responses.get(call.operation) or send(call))
+
+    outcome = campaign.run([attempts(*responses)])
+
+    assert (outcome.findings, outcome.unsupported, outcome.obstacles) == ({}, [], [])
+
+
+def element_trials(effect, element):
+    return Program([*guards.opening(), *policy_elements.trials(effect, [element])], Needs.PROTECTED)
+
+
+def misreads(pattern, replacement):
+    def fault(call, send):
+        if text := call.parameters.get("Policy"):
+            changed = {"Policy": re.sub(pattern, replacement, text)}
+            call = replace(call, parameters=call.parameters | changed)
+        return send(call)
+
+    return fault
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("effect", ["Allow", "Deny"])
+@pytest.mark.parametrize(
+    ("element", "pattern", "replacement"),
+    [
+        ("Action", "Allow|Deny", lambda match: "Allow" if match[0] == "Deny" else "Deny"),
+        ("Action", "s3:GetObject", "s3:*Object"),
+        ("NotAction", "NotAction", "Action"),
+        ("Resource", "/k1", "/unused"),
+        ("NotResource", "NotResource", "Resource"),
+        ("NotResource", "/k1", "/unused"),
+        ("Principal", '{"CanonicalUser.*?}', '"*"'),
+        ("NotPrincipal", "NotPrincipal", "Principal"),
+        ("String", "IgnoreCase", ""),
+        ("String", "NotLike", "NotEquals"),
+        ("Numeric", "NumericLessThanEquals", "NumericLessThan"),
+        ("Date", "DateEquals", "DateLessThanEquals"),
+        ("Bool", "true", "false"),
+        ("Null", "false", "true"),
+        ("IfExists", "IfExists", ""),
+        ("IpAddress", "NotIp", "Ip"),
+        ("Binary", ', "Condition.*?}}', ""),
+        ("Arn", "ArnNot", "Arn"),
+        ("ForAnyValue", "ForAnyValue", "ForAllValues"),
+        ("ForAllValues", "ForAllValues", "ForAnyValue"),
+        ("Variables", r"/k\$", "/k"),
+        ("Variables", r'"\$', '"'),
+    ],
+)
+def test_a_misread_policy_element_is_reported(
+    campaign, plant, effect, element, pattern, replacement
+):
+    plant(misreads(pattern, replacement))
+
+    names = campaign.run([element_trials(effect, element)]).findings
+
+    assert [name for name in names if re.match("policy-|refused/.*/AccessDenied", name)]
+
+
+@pytest.mark.slow
+def test_a_store_may_require_a_signature_for_acls_and_tags(run, plant):
+    def needs_signature(call):
+        return call.caller and call.operation.endswith(("Acl", "Tagging", "Attributes"))
+
+    plant(refuses(needs_signature, 403, "AccessDenied"))
+
+    assert {one.status for one in run("ACLs", "Allowing policies")} == {Status.PASSED}
+
+
+@pytest.fixture
+def pauses(monkeypatch):
+    """Scales five seconds to an hour, and records the pauses in seconds instead of waiting."""
+    monkeypatch.setattr(execution, "_PROPAGATION_S", 5 * 720)
+    monkeypatch.setattr(execution, "_AMAZON_PROPAGATION_S", 60 * 720)
+    recorded = []
+
+    def pause(self, one):
+        recorded.append(one.duration_s / 720)
+        self._configured_s -= one.duration_s
+
+    monkeypatch.setattr(execution.Execution, "_pause", pause)
+    return recorded
+
+
+@pytest.mark.parametrize(
+    ("option_s", "delay_s", "waited_s", "names"),
+    [
+        (0, 7, [10], set()),
+        (0, 45, [10, 30, 60], set()),
+        (0, 90, [10, 30, 60], {"anonymous/GetObject"}),
+        (100, 90, [10, 30, 100], set()),
+    ],
+)
+def test_a_slow_setting_gets_growing_pauses(
+    campaign, plant, pauses, option_s, delay_s, waited_s, names
+):
+    campaign.client.is_amazon = not option_s
+    campaign.client.means = Means(propagation_s=option_s * 720)
+    plant(changes(lambda _: max(pauses, default=0) < delay_s, flaw=""))
+    steps = [ways.put("k"), step("DeleteBucketPolicy"), ways.get("k", flaw="anonymous")]
+
+    assert campaign.run([Program(steps, Needs.PROTECTED)]).findings.keys() == names
+    assert pauses == waited_s
+
+
+def test_a_slow_setting_does_not_hide_a_later_fault_with_the_same_name(campaign, plant, pauses):
+    plant(changes(lambda call: not pauses or call.parameters.get("Key") == "leaked", flaw=""))
+    steps = [
+        one
+        for key in ("slow", "leaked")
+        for one in (ways.put(key), step("DeleteBucketPolicy"), ways.get(key, flaw="anonymous"))
+    ]
+
+    (found,) = campaign.run([Program(steps, Needs.PROTECTED)]).findings.values()
+
+    assert found.actions[-1].key == "leaked"
+
+
+def test_a_node_with_a_host_name_is_addressed_below_the_default_domain(campaign, scratch, region):
+    # Only the Host header gets this name. The connection keeps the server's address.
+    campaign.client.endpoints = ["http://node.localhost"]
+
+    assert (
+        sites.discover(campaign.client, scratch.bucket(region), math.inf).domain == "s3.localhost"
+    )

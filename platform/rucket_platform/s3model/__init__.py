@@ -7,6 +7,8 @@ steps            programs, which are sequences of requests that refer to the mod
 ways             the ways of writing and reading an object
 selection        the fixed programs that `rucketctl verify` runs
 guards           the steps that set protections, and the ways of getting past them
+unauthorized     a request without permission for every operation that botocore knows
+policy_elements  the requests whose outcome depends on each element of a policy
 protections      the fixed programs that check protections
 means            the user's options for checking protections
 sites            finds out whether a store has virtual-hosted addresses and a second account

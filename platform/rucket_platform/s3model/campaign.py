@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 import threading
+from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.s3model import sites
 from rucket_platform.s3model.client import Stopped
-from rucket_platform.s3model.execution import Execution, in_parallel
+from rucket_platform.s3model.execution import Execution, in_parallel, settling_pauses_s
 from rucket_platform.s3model.model.state import Bucket, Site
 from rucket_platform.s3model.shrinking import shrink
 from rucket_platform.s3model.steps import Needs, Step, Together
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.execution import Finding
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 _WIDTH = 8
 _ATTEMPTS_MAX = 6
 _SAME_FAILURES_MAX = 3
-_SETTLED_RUNS_MAX = 3
 # Amazon's default quota was 100 buckets for many years.
 _SHRINKING_BUCKETS_MAX = 16
 
@@ -142,42 +141,50 @@ class Campaign:
     ) -> list[Execution]:
         """Run a program, and repeat it if a difference may be due to a recent change of settings.
 
-        The second run waits after the changes that preceded the differences. If other differences
-        are then in doubt, the third run waits after every change.
+        Each further run waits longer after the changes that preceded the differences. If some
+        differences remain in doubt, the last run waits for the full time after every change.
         """
         if program.needs is Needs.TEMPORARY and not self.place(Needs.ANY).is_own:
             return []
-        executions, run_count = self._attempts(program, deadline_s), 1
-        while True:
+        executions = self._attempts(program, deadline_s)
+        levels_s = settling_pauses_s(self.client)
+        pauses_s: defaultdict[int, float] = defaultdict(float)
+        pending: set[tuple[str, int]] = set()
+        for number in range(len(levels_s) + 2):
             last, known = executions[-1], {name for one in executions for name in one.findings}
-            runs = executions if last.is_out_of_time else [last]
-            doubts = [
-                doubt for one in runs for name, doubt in one.doubts.items() if name not in known
-            ]
-            if doubts and last.is_out_of_time and not self.client.is_amazon:
-                text = "The time ran out before a second run could confirm this. Raise --timeout-s."
-                last.obstacles.append(f"{doubts[0][1].difference.text} {text}")
-            if not doubts or last.is_out_of_time or run_count == _SETTLED_RUNS_MAX:
-                return executions
-            if last.is_intact:
-                program = _leading_to([finding for _, finding in doubts])
-            run_count += 1
-            settled = (
-                range(sys.maxsize)
-                if run_count == _SETTLED_RUNS_MAX
-                else {change for change, _ in doubts}
-            )
-            executions += self._attempts(program, deadline_s, settled)
+            pending = {one for one in pending | last.doubted_changes if one[0] not in known}
+            if not pending or last.is_out_of_time:
+                break
+            repeated, changes = program, {change for _, change in pending}
+            firsts = [doubt for name, doubt in last.doubts.items() if name not in known]
+            if number == 0 and len(levels_s) == 1:
+                # In a fast store, a difference is probably real, and one occurrence confirms it.
+                changes = {change for change, _ in firsts}
+                if last.is_intact:
+                    repeated = _leading_to([finding for _, finding in firsts])
+            for change in changes:
+                longer_s = (one for one in levels_s if one > pauses_s[change])
+                pauses_s[change] = next(longer_s, levels_s[-1])
+            if number > len(levels_s):
+                pauses_s = defaultdict(lambda: levels_s[-1])
+            pending = {one for one in pending if one[1] not in changes}
+            executions += self._attempts(repeated, deadline_s, pauses_s.__getitem__)
+        if executions[-1].is_out_of_time and not self.client.is_amazon:
+            _report_unconfirmed(executions)
+        return executions
 
     def _attempts(
-        self, program: Program, deadline_s: Callable[[], float], settled: Container[int] = ()
+        self,
+        program: Program,
+        deadline_s: Callable[[], float],
+        pause_after_s: Callable[[int], float] = lambda _: 0,
     ) -> list[Execution]:
         """Run a program, and start again if a write fails with an uncertain result."""
         executions: list[Execution] = []
         positions: list[int] = []
         while len(executions) < _ATTEMPTS_MAX:
             executions.append(execution := self._execution(program))
-            execution.settled = settled
+            execution.pause_after_s = pause_after_s
             execution.run(program.actions, deadline_s)
             if (failed := execution.failed_write) is None:
                 return executions
@@ -230,6 +237,16 @@ class Campaign:
             if isinstance(place := self._places[needs], Exception):
                 raise place
             return place
+
+
+def _report_unconfirmed(executions: Sequence[Execution]) -> None:
+    known = {name for one in executions for name in one.findings}
+    doubts = [
+        doubt for one in executions for name, doubt in one.doubts.items() if name not in known
+    ]
+    if doubts:
+        text = "The time ran out before a second run could confirm this. Raise --timeout-s."
+        executions[-1].obstacles.append(f"{doubts[0][1].difference.text} {text}")
 
 
 def _leading_to(findings: Sequence[Finding]) -> Program:

@@ -90,7 +90,8 @@ class _Slots:
 
 
 @cache
-def _service() -> Any:
+def service_model() -> Any:
+    """Return botocore's description of the S3 API."""
     # A boto3 client would remove the bucket from the paths of a shared model.
     return Session().get_service_model("s3")
 
@@ -123,7 +124,7 @@ class Client:
         ]
         self._turns = cycle(self._sessions)
         self._slots = _Slots(_CONNECTION_COUNT)
-        self._service = _service()
+        self._service = service_model()
         self._serializer = create_serializer("rest-xml", include_validation=False)
         factory = ResponseParserFactory()
         factory.set_parser_defaults(timestamp_parser=_parse_time)
@@ -239,8 +240,8 @@ class Client:
         )
         if parts["query_string"]:
             url += "&?"["?" not in url] + urlencode(parts["query_string"], quote_via=quote)
+        body = body.encode() if isinstance(body, str) else body
         if operation.http_checksum.get("requestChecksumRequired"):
-            body = body.encode() if isinstance(body, str) else body
             headers["Content-MD5"] = checksum_of("MD5", body)
         request = AWSPreparedRequest(parts["method"], url, headers, body, stream_output=False)
         key = self.means.second if self.means.second and call.caller == "second" else connection
@@ -256,6 +257,8 @@ class Client:
         known.pop("expires", None)
         if not _HTTP_DATE.fullmatch(modified := headers.get("last-modified", "")) and modified:
             raise ValueError(f"Last-Modified is {modified!r}, which is not an HTTP date")
+        if operation.has_event_stream_output and status < HTTPStatus.MULTIPLE_CHOICES:
+            return {}
         is_content = operation.name == "GetObject" and status < HTTPStatus.MULTIPLE_CHOICES
         response = {"status_code": status, "headers": known, "body": b"" if is_content else body}
         fields = self._parser.parse(response, operation.output_shape)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from dataclasses import dataclass, field, replace
@@ -14,6 +15,7 @@ from rucket_platform.clients.retries import Cause, classify, may_have_applied
 from rucket_platform.s3model import guards, model, ways
 from rucket_platform.s3model.client import Stopped
 from rucket_platform.s3model.model.exchange import Call, Difference, Exchange, UnknownState
+from rucket_platform.s3model.model.refusals import Witness
 from rucket_platform.s3model.model.rules import ALIASED_RULES
 from rucket_platform.s3model.steps import (
     Audit,
@@ -30,7 +32,7 @@ from rucket_platform.s3model.steps import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.model.exchange import Response
@@ -43,7 +45,16 @@ _BATCH_SIZE = 128
 _AUDITED_BYTES_MAX = 256 * 1024
 # AWS documents that a change of a bucket takes a while to reach all its servers.
 _PROPAGATION_S = 5
+# AWS states no limit, and seven seconds have been measured for a policy.
+_AMAZON_PROPAGATION_S = 60
 _SETTINGS = ("Bucket", "PublicAccessBlock", "LockConfiguration")
+
+
+def settling_pauses_s(client: Client) -> list[float]:
+    """Return growing pauses. After the last pause, a change of the settings must be in effect."""
+    default_s = _AMAZON_PROPAGATION_S if client.is_amazon else _PROPAGATION_S
+    limit_s = client.means.propagation_s or default_s
+    return [*(one for one in (2 * _PROPAGATION_S, 6 * _PROPAGATION_S) if one < limit_s), limit_s]
 
 
 def in_parallel(functions: Sequence[Callable[[], _Value]], width: int) -> list[_Value]:
@@ -105,10 +116,11 @@ class Execution:
 
     Attributes:
         number: Makes the bodies differ from those of other executions.
-        settled: The changes of a bucket's settings, by number, after which the execution waits.
+        pause_after_s: Returns how long to wait after the change of the settings with a number.
         findings: The first finding for each name.
         doubts: The differences that appeared before a change of the settings had to be in effect,
-            with the number of the change.
+            with the number of the first such change.
+        doubted_changes: The name of each of these differences, with every change that it followed.
         unsupported: The program's own requests that the store does not implement.
         obstacles: Why requests could not be judged, such as throttling or missing permissions.
         failed_write: The write that failed with an uncertain result and ended the execution.
@@ -120,9 +132,10 @@ class Execution:
     bucket: Bucket
     program: Program
     number: int
-    settled: Container[int] = ()
+    pause_after_s: Callable[[int], float] = lambda _: 0
     findings: dict[str, Finding] = field(default_factory=dict)
     doubts: dict[str, tuple[int, Finding]] = field(default_factory=dict)
+    doubted_changes: set[tuple[str, int]] = field(default_factory=set)
     unsupported: list[str] = field(default_factory=list)
     obstacles: list[str] = field(default_factory=list)
     failed_write: Finding | None = None
@@ -137,6 +150,8 @@ class Execution:
     _versioning: str = field(init=False)
     _configured_s: float = field(default_factory=time.monotonic)
     _change_count: int = 0
+    _accepted_change: int = 0
+    _witness: Witness = field(default_factory=Witness)
 
     def __post_init__(self) -> None:
         self._seeds, self._versioning = count(1000 * self.number), self.bucket.versioning
@@ -148,8 +163,9 @@ class Execution:
             self._record_pause(Pause(round(time.monotonic() - self.finished_s + 0.5)))
         try:
             for action in actions:
-                if self._change_count in self.settled and self._is_unsettled(time.monotonic()):
-                    self._pause(Pause(_PROPAGATION_S))
+                pause_s = self.pause_after_s(self._accepted_change)
+                if time.monotonic() < self._configured_s + pause_s:
+                    self._pause(Pause(pause_s))
                 if isinstance(action, Pause):
                     self._pause(action)
                 elif isinstance(action, Audit):
@@ -168,6 +184,8 @@ class Execution:
         """Perform the later actions. Then abort the uploads, which would slow the cleanup."""
 
         def actions() -> Iterator[Action]:
+            if self._is_slow_store and self._is_doubtful(now_s := time.monotonic()):
+                yield Pause(math.ceil(self._settled_s - now_s))  # No run could confirm a doubt.
             yield from self.program.later
             yield Together(incidental(self._for_open_uploads(self.bucket, "AbortMultipartUpload")))
 
@@ -177,8 +195,21 @@ class Execution:
         self._record_pause(pause)
         time.sleep(max(0, min(pause.duration_s, self._deadline_s() - time.monotonic())))
 
+    @property
+    def _is_slow_store(self) -> bool:
+        return settling_pauses_s(self.client)[-1] > _PROPAGATION_S
+
+    @property
+    def _settled_s(self) -> float:
+        return self._configured_s + settling_pauses_s(self.client)[-1]
+
     def _is_unsettled(self, time_s: float) -> bool:
-        return time_s < self._configured_s + _PROPAGATION_S
+        return time_s < self._settled_s
+
+    def _is_doubtful(self, time_s: float) -> bool:
+        """Return whether a recent change of the settings may explain a difference."""
+        has_settings = self.bucket.is_protected or (self._is_slow_store and self._change_count > 0)
+        return has_settings and self._is_unsettled(time_s)
 
     def _record_pause(self, pause: Pause) -> None:
         self._actions.append(pause)
@@ -284,7 +315,7 @@ class Execution:
                 is_early and response.status == HTTPStatus.FORBIDDEN
             ) and not self._may_be_propagating(call, response):
                 return response
-            time.sleep(0.3)
+            time.sleep(1 if self._is_slow_store else 0.3)
 
     def _may_be_propagating(self, call: Call, response: Response) -> bool:
         """Return whether a recent change of the bucket may explain an unexpected response."""
@@ -314,8 +345,13 @@ class Execution:
         if one.tolerance == "probe" and status in {400, 403, 405, 409, 501}:
             self.unsupported.append(f"{call} returned {response}.")
             raise _Unsupported
+        if not call.is_read:
+            self._witness.note_write(exchange)
+        observed_s, is_modeled = response.sent_s, call.operation in model.OPERATIONS
         try:
-            if response.problem and status < HTTPStatus.MULTIPLE_CHOICES:
+            if one.tolerance == "witness":
+                observed_s = self._witness.compare(exchange)
+            elif is_modeled and response.problem and status < HTTPStatus.MULTIPLE_CHOICES:
                 exchange.report("malformed-response", response.problem)
                 self._lose_track(call)
             else:
@@ -324,18 +360,20 @@ class Execution:
             response.fields.pop("Body", None)
             if not self._is_excused(one, exchange, cause):
                 for difference in exchange.differences:
-                    finding = self._finding(difference)
-                    if self.bucket.is_protected and self._is_unsettled(response.sent_s):
-                        self.doubts.setdefault(
-                            finding.difference.name, (self._change_count, finding)
-                        )
-                    else:
-                        self.findings.setdefault(finding.difference.name, finding)
+                    self._record(self._finding(difference), observed_s)
         is_setting = any(name in call.operation.removesuffix("Bucket") for name in _SETTINGS)
         if is_setting and not call.is_read:
             self._change_count += 1
             if status < HTTPStatus.MULTIPLE_CHOICES:
-                self._configured_s = time.monotonic()
+                self._configured_s, self._accepted_change = time.monotonic(), self._change_count
+
+    def _record(self, finding: Finding, observed_s: float) -> None:
+        name = finding.difference.name
+        if self._is_doubtful(observed_s):
+            self.doubts.setdefault(name, (self._accepted_change, finding))
+            self.doubted_changes.add((name, self._accepted_change))
+        else:
+            self.findings.setdefault(name, finding)
 
     def _note_key(self, call: Call) -> None:
         """Let the audit read a key even if its write is refused."""
@@ -354,6 +392,8 @@ class Execution:
             return False
         call, response = exchange.call, exchange.response
         text = f"{call} returned {response}."
+        if one.tolerance == "invalid" or (one.tolerance == "optional" and call.flaw):
+            return True
         if (call.operation, response.status) == ("PutBucketPolicy", HTTPStatus.BAD_REQUEST):
             # A store that refuses a part of the policy language does not pretend to enforce it.
             self.unsupported.append(text)

@@ -57,7 +57,7 @@ def _site(name: str, reason: str = "") -> Symbol:
     return Symbol(value)
 
 
-_OWNER_ID = _site("owner_id")
+OWNER_ID = _site("owner_id")
 SECOND_ID = _site("second_id", "The second key cannot list buckets, or is in the same account.")
 HOSTED: dict[str, Any] = {
     "VirtualHost": _site(
@@ -94,7 +94,7 @@ def statement(effect: str, actions: str, resources: str, **elements: Any) -> dic
         resources: Patterns of keys, or `.` for the bucket. A leading `!` selects NotResource.
     """
     # NotResource covers the bucket itself. With a wildcard, it could lock out the cleanup.
-    assert actions == "GetObject" or not resources.startswith("!")
+    assert {*actions.split()} <= {"GetObject", "PutObject"} or not resources.startswith("!")
 
     def arns(scope: Scope) -> object:
         paths = ("" if one == "." else f"/{one}" for one in resources.lstrip("!").split())
@@ -103,7 +103,7 @@ def statement(effect: str, actions: str, resources: str, **elements: Any) -> dic
     names = [f"s3:{name}" for name in actions.lstrip("!").split()]
     return {
         "Effect": effect,
-        "Principal": "*",
+        **({} if "NotPrincipal" in elements else {"Principal": "*"}),
         "Not" * actions.startswith("!") + "Action": _scalar(names),
         "Not" * resources.startswith("!") + "Resource": Symbol(arns),
     } | elements
@@ -151,16 +151,16 @@ def grant(header: str, grantee: str | Symbol = EVERYONE) -> dict[str, Any]:
         kind = "uri" if isinstance(one, str) else "id"
         return Symbol(lambda scope: f'{kind}="{resolve(one, scope)}"')
 
-    return {"GrantFullControl": text(_OWNER_ID), header: text(grantee)}
+    return {"GrantFullControl": text(OWNER_ID), header: text(grantee)}
 
 
 def grant_in_body(permission: str, group: str = EVERYONE) -> dict[str, Any]:
     """Return an ACL as a document."""
     grants = [
-        {"Grantee": {"Type": "CanonicalUser", "ID": _OWNER_ID}, "Permission": "FULL_CONTROL"},
+        {"Grantee": {"Type": "CanonicalUser", "ID": OWNER_ID}, "Permission": "FULL_CONTROL"},
         {"Grantee": {"Type": "Group", "URI": group}, "Permission": permission},
     ]
-    return {"AccessControlPolicy": {"Owner": {"ID": _OWNER_ID}, "Grants": grants}}
+    return {"AccessControlPolicy": {"Owner": {"ID": OWNER_ID}, "Grants": grants}}
 
 
 def customer_key(number: int, prefix: str = "") -> dict[str, Any]:
@@ -361,17 +361,6 @@ REMOVERS: Sequence[Callable[..., Step]] = (
 def removals(key: str, **how: Any) -> list[Step]:
     """Return every request that deletes an object or its oldest version."""
     return _for_caller([remove(key, index) for index in (None, 0) for remove in REMOVERS], how)
-
-
-def administration(**how: Any) -> list[Step]:
-    """Return every request that reads or weakens a bucket's protections. They must be denied."""
-    kinds = "BucketPolicy PublicAccessBlock BucketOwnershipControls BucketEncryption BucketCors"
-    steps = [step(f"{verb}{kind}") for kind in kinds.split() for verb in ("Get", "Delete")]
-    steps += [step(f"GetBucket{kind}") for kind in ("Acl", "Versioning", "PolicyStatus")]
-    steps += [set_policy(statement("Allow", "GetObject", "*")), set_versioning("Suspended")]
-    steps += [step("PutBucketAcl", ACL="public-read"), set_blocks(), set_encryption()]
-    steps += [set_cors({"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}), set_lock()]
-    return sent([*steps, set_ownership("BucketOwnerPreferred"), step("DeleteBucket")], **how)
 
 
 def public_acls(key: str) -> list[Step]:

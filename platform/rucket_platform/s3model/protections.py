@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.s3model import guards
+from rucket_platform.s3model import guards, policy_elements, unauthorized
 from rucket_platform.s3model.guards import (
     ANONYMOUS,
     BYPASS,
@@ -301,7 +301,7 @@ def _denying_policies() -> Iterator[Program]:
     yield _with_policies(
         *(*setup, deny(_READ), *reads(key), deny("GetObjectVersion"), *reads(key)[9:]),
         *(deny("*Tagging *Acl"), *reads(key)[-4:], *changes(key)[:6], put(key, Tagging="a=c")),
-        *(deny("!Put* Delete*"), get(key), deny("GetObject", "!open/*"), get(key), get("open/k")),
+        *(deny("!Put* Delete*"), get(key)),
         is_public=False,
     )
     yield _with_policies(
@@ -310,6 +310,18 @@ def _denying_policies() -> Iterator[Program]:
         *(deny("DeleteObjectVersion"), *removals(key)),
         is_public=False,
     )
+    scopes = policy_elements.trials("Deny", policy_elements.SCOPES, is_anonymous=False)
+    yield _with_policies(*scopes, is_public=False)
+
+
+def _policy_elements() -> Iterator[Program]:
+    for effect in ("Allow", "Deny"):
+        yield _with_policies(*policy_elements.trials(effect))
+
+
+def _unauthorized_requests() -> Iterator[Program]:
+    flaws = ("anonymous", "wrong-secret", "unknown-key")
+    yield protected(*guards.opening(), *unauthorized.every_operation(flaws))
 
 
 def _allowing_policies() -> Iterator[Program]:
@@ -326,7 +338,7 @@ def _allowing_policies() -> Iterator[Program]:
         *(*_objects("public/k", "private/k"), *_open_upload("public/k-upload")),
         *(set_policy(public), step("GetBucketPolicyStatus"), *_everything("public/k", **ANONYMOUS)),
         *(*reads("private/k", **ANONYMOUS), *listings(**ANONYMOUS)),
-        *guards.administration(**ANONYMOUS),
+        *unauthorized.administration(**ANONYMOUS),
         *(get("public/k", flaw=flaw) for flaw in ("wrong-secret", "unknown-key")),
         get("public/k", via="presigned", flaw="expired"),
         *elsewhere([put("public/k"), *gets("public/k")]),
@@ -484,7 +496,7 @@ def _acls() -> Iterator[Program]:
         *(*listings(**ANONYMOUS), *_everything("k", **ANONYMOUS)),
         *(step("PutBucketAcl", ACL="public-read-write"), *reads("k", **ANONYMOUS)),
         *(*changes("k", **ANONYMOUS)[:6], REMOVERS[0]("k", 0, **ANONYMOUS)),
-        *(*guards.administration(**ANONYMOUS), *creations("new", **ANONYMOUS)),
+        *(*unauthorized.administration(**ANONYMOUS), *creations("new", **ANONYMOUS)),
         *(step("PutBucketAcl", ACL="private"), *listings(**ANONYMOUS), put("last", **ANONYMOUS)),
         put("denied", ACL="public-read"),
         *optional([set_policy(statement("Deny", _READ, "denied"))]),
@@ -693,8 +705,9 @@ def _second_account() -> Iterator[Program]:
     setup = [*_objects("k", "shared/k"), *_open_upload("k-upload")]
     yield program(
         *(*setup, *_everything("k", **SECOND), *listings(**SECOND)),
-        *guards.administration(**SECOND),
+        *unauthorized.administration(**SECOND),
     )
+    yield program(*unauthorized.every_operation(["second"]))
     shared = for_second("Allow", "GetObject", "shared/*")
     drop = for_second("Allow", "PutObject", "drop/*")
     yield program(
@@ -731,9 +744,11 @@ def _second_account() -> Iterator[Program]:
 
 PROTECTIONS = (
     Feature("Object Lock", _object_lock),
+    Feature("Unauthorized requests", _unauthorized_requests),
     Feature("Denying policies", _denying_policies),
     Feature("Allowing policies", _allowing_policies),
     Feature("Policy conditions", _policy_conditions),
+    Feature("Policy elements", _policy_elements),
     Feature("ACLs", _acls),
     Feature("Public access blocks", _public_access_blocks),
     Feature("Ownership controls", _ownership_controls),

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.s3model.model import OPERATIONS
 from rucket_platform.s3model.steps import Pause, Step, Symbol, Together, body
 
 if TYPE_CHECKING:
@@ -51,6 +52,11 @@ def shrink(
         keys = {key, "", "source"}
         related = [one for one in writes if not isinstance(one, Step) or one.key in keys]
         guesses = (related, writes, earlier)
+    if _is_witness(last):
+        # The difference needs the owner's writes, the previous read, and the refused writes.
+        start = max(index for index, one in enumerate(earlier) if _is_witness(one))
+        setup = [one for one in earlier[:start] if isinstance(one, Step) and not one.flaw]
+        guesses = ([*(one for one in setup if not one.is_read), *earlier[start:]], earlier)
     for actions in {tuple(map(id, guess)): guess for guess in guesses}.values():
         if time.monotonic() < deadline_s and (found := replay([*actions, last])):
             break
@@ -64,9 +70,13 @@ def shrink(
         _LOCK.release()
 
 
+def _is_witness(action: _Action) -> bool:
+    return isinstance(action, Step) and action.tolerance == "witness"
+
+
 def _options(action: _Action) -> list[str]:
     """Return the parts of an action that can be omitted or simplified."""
-    if not isinstance(action, Step):
+    if not isinstance(action, Step) or action.operation not in OPERATIONS:
         return []
     names = [name for name in action.parameters if name not in _REQUIRED]
     # The parameters of an ACL or of an SSE-C key are valid only together.

@@ -30,20 +30,22 @@ def discover(client: Client, bucket: str, deadline_s: float) -> Site:
 
     url = urlsplit(client.endpoints[0])
     site = Site(has_tls=url.scheme == "https", may_trust_client=client.means.may_trust_client)
-    domain = client.means.domain or _default_domain(url.hostname or "")
+    chosen = client.means.domain
     # A store that ignores the Host header takes the key for a bucket's name. A write could then
     # reach another bucket, so every node must first show that it understands such an address.
-    probe = Call("GetObject", {"Key": f"missing-{secrets.token_hex(8)}", "VirtualHost": domain})
-    if all(send(probe).code == "NoSuchKey" for _ in client.endpoints * 4):
-        site.domain = domain
+    for domain in [chosen] if chosen else _default_domains(url.hostname or ""):
+        probe = Call("GetObject", {"Key": f"missing-{secrets.token_hex(8)}", "VirtualHost": domain})
+        if all(send(probe).code == "NoSuchKey" for _ in client.endpoints * 4):
+            site.domain = domain
+            break
     if client.means.second and (second_id := account_id("second")) != account_id(""):
         site.second_id = second_id
     return site
 
 
-def _default_domain(host: str) -> str:
+def _default_domains(host: str) -> list[str]:
     try:
         ipaddress.ip_address(host)
     except ValueError:
-        return _LOCAL_DOMAIN if host == "localhost" else host
-    return _LOCAL_DOMAIN
+        return [_LOCAL_DOMAIN] if host == "localhost" else [host, _LOCAL_DOMAIN]
+    return [_LOCAL_DOMAIN]

@@ -63,7 +63,9 @@ class Step:
         is_incidental: Whether a store may lack the request without lacking the program's feature.
         tolerance: What it means if the store refuses a valid request. By default, that is a
             difference. After a "probe", the program ends because the store lacks its feature.
-            After an "optional" request, the program continues without its effect.
+            After an "optional" request, the program continues without its effect. The same holds
+            for an "invalid" policy, whose refusal does not even show a missing feature.
+            A "witness" is a read that is compared only with the same read before a refused write.
         is_elsewhere: Whether the request goes to the program's other bucket.
     """
 

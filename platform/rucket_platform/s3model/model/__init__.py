@@ -20,6 +20,7 @@ from rucket_platform.s3model.model import (
     locks,
     protections,
     reads,
+    refusals,
     settings,
     uploads,
     writes,
@@ -129,7 +130,8 @@ def _apply(bucket: Bucket, exchange: Exchange) -> None:
     bucket = bucket.named(exchange.given)
     access.check(bucket, exchange)
     if bucket.exists and bucket.is_protected:
-        protections.apply(bucket, exchange, OPERATIONS[exchange.call.operation])
+        operation = OPERATIONS.get(exchange.call.operation, refusals.other_operation)
+        protections.apply(bucket, exchange, operation)
     elif bucket.exists or exchange.call.operation == "ListBuckets":
         OPERATIONS[exchange.call.operation](bucket, exchange)
     else:

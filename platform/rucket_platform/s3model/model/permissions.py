@@ -63,6 +63,12 @@ _HEADER_KEYS = {
     "s3:x-amz-storage-class": "StorageClass",
 }
 _LISTING_KEYS = {"s3:prefix": "Prefix", "s3:delimiter": "Delimiter", "s3:max-keys": "MaxKeys"}
+# AWS refuses some operations without a signature whatever is granted, such as PutObjectAcl, copies
+# and multipart uploads. It publishes no list, so only these operations must work.
+_ANONYMOUS_OPERATIONS = frozenset(
+    "GetObject HeadObject PutObject DeleteObject HeadBucket ListObjects ListObjectsV2 "
+    "ListObjectVersions".split()
+)
 TAG = "class"
 """The only tag that the conditions of policies use."""
 
@@ -132,11 +138,12 @@ def _needs(bucket: Bucket, exchange: Exchange) -> Iterator[_Need]:
             yield optional._replace(action="PutObjectTagging")
 
 
-def _context(need: _Need, exchange: Exchange) -> dict[str, str | None]:
+def _context(need: _Need, exchange: Exchange) -> dict[str, policies.Value]:
     call, given = exchange.call, exchange.given
-    context: dict[str, str | None] = {
+    context: dict[str, policies.Value] = {
         "aws:SecureTransport": str(need.bucket.site.has_tls).lower(),
         "aws:SourceIp": "the client's address",
+        "aws:SourceArn": None,
         "aws:Referer": given.get("Referer"),
         "aws:UserAgent": given.get("UserAgent", "another client"),
     }
@@ -145,6 +152,7 @@ def _context(need: _Need, exchange: Exchange) -> dict[str, str | None]:
     if time := exchange.response.server_time:
         context["aws:CurrentTime"] = time.isoformat()
     if call.caller != "anonymous":
+        context["aws:PrincipalArn"] = policies.ANY_PRINCIPAL_ARN
         kinds = {"presigned": "REST-QUERY-STRING", "form": "POST"}
         context["s3:authType"] = kinds.get(call.via, "REST-HEADER")
     if call.via == "presigned" and call.caller != "anonymous":
@@ -160,6 +168,7 @@ def _context(need: _Need, exchange: Exchange) -> dict[str, str | None]:
         if call.operation == "PutObject" and call.via != "form":
             tags = dict(parse_qsl(given.get("Tagging", "")))
             context[f"s3:RequestObjectTag/{TAG}"] = tags.get(TAG)
+            context["s3:RequestObjectTagKeys"] = tuple(tags)
     return context
 
 
@@ -189,12 +198,12 @@ def _decide(need: _Need, exchange: Exchange) -> Decision:
     query = policies.Query(
         f"s3:{need.action}",
         f"arn:aws:s3:::{bucket.name}{'/' * bool(need.key)}{need.key}",
-        bucket.site.second_id if caller == "second" else "",
+        {"": bucket.site.owner_id, "second": bucket.site.second_id}.get(caller, ""),
         _context(need, exchange) if settings.statements else {},
     )
     results: dict[str, set[bool | None]] = {"Allow": set(), "Deny": set()}
     for statement in settings.statements:
-        if policies.covers(statement, query):
+        if policies.covers(statement, query) is not False:
             results[statement["Effect"]].add(result := policies.applies(statement, query))
             if result and statement["Effect"] == "Deny":
                 is_conditional = "Condition" in statement
@@ -263,9 +272,9 @@ def check(bucket: Bucket, exchange: Exchange) -> None:
             return
         if not is_allowed:
             exchange.may_refuse(403)
-    is_start = call.operation == "CreateMultipartUpload" and call.caller == "anonymous"
-    if is_start or (call.caller and given.keys() & {"UploadId", "CopySource"}):
-        # AWS refuses anonymous copies and uploads, and reserves an upload for its initiator.
+    needs_signature = call.caller == "anonymous" and call.operation not in _ANONYMOUS_OPERATIONS
+    # AWS reserves an upload for its initiator.
+    if needs_signature or (call.caller and given.keys() & {"UploadId", "CopySource"}):
         exchange.may_refuse(403)
     if call.caller == "anonymous" and any(name.startswith("Response") for name in given):
         exchange.may_refuse((400, 403))

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, NamedTuple
+from operator import eq, ge, gt, le, lt
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -14,13 +16,18 @@ NOWHERE = "192.0.2.0/24"
 EVERYWHERE = ["0.0.0.0/0", "::/0"]
 # A request that reaches Amazon S3 through a VPC endpoint has no aws:SourceIp.
 PERHAPS_PRIVATE = "an address or none"
+# The caller's ARN is unknown, so this pattern, which matches every ARN, also stands in for it.
+ANY_PRINCIPAL_ARN = "arn:*:*::*:*"
+_VARIABLE = re.compile(r"\$\{([^}]+)\}")
+
+Value: TypeAlias = str | tuple[str, ...] | None
 
 
 class Query(NamedTuple):
     """One permission that a request needs.
 
     Attributes:
-        principal: The caller's canonical ID, if it is the second account.
+        principal: The canonical ID of the caller's account. It is empty for an anonymous caller.
         context: The value of each condition key, or None if the request lacks the key. A key that
             is missing here has an unknown value.
     """
@@ -28,20 +35,33 @@ class Query(NamedTuple):
     action: str
     resource: str
     principal: str
-    context: Mapping[str, str | None]
+    context: Mapping[str, Value]
 
 
-_date = datetime.fromisoformat
+def _parsed(
+    parse: Callable[[str], Any], compare: Callable[[Any, Any], bool]
+) -> Callable[[str, str], bool]:
+    return lambda value, wanted: compare(parse(value), parse(wanted))
+
+
+_ORDERS = {
+    "Equals": eq,
+    "LessThan": lt,
+    "LessThanEquals": le,
+    "GreaterThan": gt,
+    "GreaterThanEquals": ge,
+}
 _COMPARISONS: dict[str, Callable[[str, str], bool]] = {
     "StringEquals": lambda value, wanted: value == wanted,
     "StringEqualsIgnoreCase": lambda value, wanted: value.lower() == wanted.lower(),
     "StringLike": fnmatchcase,
     "Bool": lambda value, wanted: value == wanted,
     "IpAddress": lambda _, wanted: wanted in EVERYWHERE,
-    "NumericLessThanEquals": lambda value, wanted: int(value) <= int(wanted),
-    "NumericGreaterThan": lambda value, wanted: int(value) > int(wanted),
-    "DateLessThan": lambda value, wanted: _date(value) < _date(wanted),
-    "DateGreaterThan": lambda value, wanted: _date(value) > _date(wanted),
+    "BinaryEquals": eq,
+    "ArnEquals": fnmatchcase,
+    "ArnLike": fnmatchcase,
+    **{f"Numeric{name}": _parsed(int, order) for name, order in _ORDERS.items()},
+    **{f"Date{name}": _parsed(datetime.fromisoformat, order) for name, order in _ORDERS.items()},
 }
 
 
@@ -54,6 +74,15 @@ def _all(results: Iterable[bool | None]) -> bool | None:
     return False if False in found else None if None in found else True
 
 
+def _expanded(patterns: list[str], query: Query) -> list[str]:
+    """Replace the variables. A pattern matches nothing if one of its variables has no value."""
+    return [
+        _VARIABLE.sub(lambda match: str(query.context[match[1]]), pattern)
+        for pattern in patterns
+        if all(query.context.get(name) is not None for name in _VARIABLE.findall(pattern))
+    ]
+
+
 def _holds(operator: str, key: str, wanted: list[str], query: Query) -> bool | None:
     if key not in query.context:
         return None
@@ -64,31 +93,37 @@ def _holds(operator: str, key: str, wanted: list[str], query: Query) -> bool | N
         return (value is None) == (wanted == ["true"])
     if value is None:
         return is_negated or operator.endswith("IfExists")
-    compare = _COMPARISONS[operator.removesuffix("IfExists").replace("Not", "")]
-    return any(compare(value, one) for one in wanted) != is_negated
+    quantifier, _, name = operator.removesuffix("IfExists").replace("Not", "").rpartition(":")
+    matches = (
+        any(_COMPARISONS[name](one, pattern) for pattern in _expanded(wanted, query)) != is_negated
+        for one in (value if isinstance(value, tuple) else [value])
+    )
+    return all(matches) if quantifier == "ForAllValues" else any(matches)
 
 
-def _names(statement: dict[str, Any], element: str, value: str) -> bool:
+def _names(statement: dict[str, Any], element: str, value: str, query: Query) -> bool:
     is_negated = element not in statement
-    patterns = _listed(statement["Not" * is_negated + element])
+    patterns = _expanded(_listed(statement["Not" * is_negated + element]), query)
     if element == "Action":
         value, patterns = value.lower(), [pattern.lower() for pattern in patterns]
     return any(fnmatchcase(value, pattern) for pattern in patterns) != is_negated
 
 
-def _is_for_everyone(statement: dict[str, Any]) -> bool:
-    return statement["Principal"] in ("*", {"AWS": "*"}, {"AWS": ["*"]})
+def _names_principal(statement: dict[str, Any], principal: str) -> bool | None:
+    is_negated = "NotPrincipal" in statement
+    named = statement["Not" * is_negated + "Principal"]
+    if named == {"CanonicalUser": principal}:
+        # NotPrincipal exempts the root user of an account, but perhaps not its other users.
+        return None if is_negated else True
+    return (named in ("*", {"AWS": "*"}, {"AWS": ["*"]})) != is_negated
 
 
-def covers(statement: dict[str, Any], query: Query) -> bool:
+def covers(statement: dict[str, Any], query: Query) -> bool | None:
     """Return whether a statement names the caller, action and resource."""
     return (
-        (
-            _is_for_everyone(statement)
-            or statement["Principal"] == {"CanonicalUser": query.principal}
-        )
-        and _names(statement, "Action", query.action)
-        and _names(statement, "Resource", query.resource)
+        _names(statement, "Action", query.action, query)
+        and _names(statement, "Resource", query.resource, query)
+        and _names_principal(statement, query.principal)
     )
 
 
@@ -106,6 +141,6 @@ def is_public(statements: Iterable[dict[str, Any]]) -> bool | None:
     limits = {
         "aws:SourceIp" in one.get("Condition", {}).get("IpAddress", {})
         for one in statements
-        if one["Effect"] == "Allow" and _is_for_everyone(one)
+        if one["Effect"] == "Allow" and _names_principal(one, "")
     }
     return True if False in limits else None if limits else False

@@ -77,6 +77,7 @@ _PAGES = {
     },
     "userguide/access-control-auth-workflow-object-operation": {
         "other-account": "Another account has no access unless a policy or an ACL grants it.",
+        "denied-write": "A request that is denied changes nothing.",
     },
     "userguide/acl-overview": {
         "acl-scope": "An ACL grants only its permissions, and only for its bucket or version.",

@@ -68,6 +68,7 @@ class Settings:
     Attributes:
         statements: The statements of the bucket policy.
         blocks: The public access blocks that are on.
+        unavailable: The settings outside the model that even the owner could not store.
     """
 
     statements: list[dict[str, Any]] = field(default_factory=list)
@@ -78,6 +79,7 @@ class Settings:
     default_retention: dict[str, Any] = field(default_factory=dict)
     is_encrypted: bool = False
     cors_rules: list[dict[str, Any]] = field(default_factory=list)
+    unavailable: frozenset[str] = frozenset()
 
     @property
     def has_acls(self) -> bool:

@@ -11,6 +11,7 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 from rucket.config.endpoints import tls_for
 from rucket.config.replication import check_url
 from rucket.config.section import Section
+from rucket.net.clients.client_tls import create_client_context
 
 if TYPE_CHECKING:
     import ssl
@@ -42,6 +43,20 @@ def _url(url: str) -> str:
     return check_url(url) if url else ""
 
 
+def _ca_pem(text: str) -> str:
+    # The ssl module accepts only ASCII, but a byte order mark or a comment does no harm.
+    pem = text.encode("ascii", "ignore").decode()
+    try:
+        if text:
+            create_client_context(ca_pem=f"{pem}\n")
+    except OSError as error:
+        raise ValueError(
+            "expected certificates that start with -----BEGIN CERTIFICATE-----. For the path of a "
+            "file, use ca_file"
+        ) from error
+    return pem
+
+
 class BackupSettings(Section):
     """``[backup]``. Used by the leader's maintenance process for scheduled backups, and by ``rucket
     backup``, ``restore`` and ``verify`` to connect to a remote store.
@@ -58,6 +73,7 @@ class BackupSettings(Section):
         secret_key: secret key for the remote store.
         region: region used to sign requests to the remote store.
         ca_file: CA certificates (PEM) that verify the remote store, instead of the system's CAs.
+        ca_pem: the text of those certificates, as an alternative to `ca_file`.
         timeout_s: timeout for connecting to the remote store and for each response.
     """
 
@@ -71,12 +87,15 @@ class BackupSettings(Section):
     secret_key: SecretStr = SecretStr("")
     region: str = Field(default="us-east-1", pattern=r"^[a-zA-Z0-9-]{1,64}$")
     ca_file: Path | None = None
+    ca_pem: Annotated[str, AfterValidator(_ca_pem)] = ""
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
 
     @model_validator(mode="after")
     def _check_store(self) -> Self:
         if _PRINTABLE.fullmatch(self.secret_key.get_secret_value()) is None:
             raise ValueError("secret_key must consist of ASCII characters without whitespace")
+        if self.ca_pem and self.ca_file is not None:
+            raise ValueError("ca_pem cannot be combined with ca_file")
         problem = self.missing_setting_message(self.target)
         if problem:
             raise ValueError(problem)
@@ -103,4 +122,6 @@ class BackupSettings(Section):
         Raises:
             ConfigurationError: `ca_file` cannot be loaded.
         """
+        if self.ca_pem and self.url.startswith("https"):
+            return create_client_context(ca_pem=self.ca_pem)
         return tls_for(self.url, self.ca_file, "backup.ca_file")

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def create_client_context(ca_file: Path | None = None) -> ssl.SSLContext:
+def create_client_context(ca_file: Path | None = None, ca_pem: str = "") -> ssl.SSLContext:
     """Returns a context that trusts the given CAs, or the system's CAs if none are given.
 
     The flags are explicit, because Python 3.13 changed their defaults. Its strict mode rejects many
@@ -18,6 +18,6 @@ def create_client_context(ca_file: Path | None = None) -> ssl.SSLContext:
     Raises:
         OSError: The certificates cannot be loaded.
     """
-    context = ssl.create_default_context(cafile=ca_file)
+    context = ssl.create_default_context(cafile=ca_file, cadata=ca_pem or None)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

@@ -25,6 +25,7 @@ from rucket.store.checkpoints.files import checkpoint_path
         ({"target": "s3://bucket", "url": "https://s3.example.com"}, "access_key is missing"),
         ({"url": "http://169.254.169.254"}, "metadata service"),
         ({"keep": 0}, "backup.keep"),
+        ({"ca_pem": "/etc/ca.pem"}, "For the path of a file, use ca_file"),
     ],
 )
 def test_a_wrong_target_is_refused_at_the_start(values: dict[str, object], message: str) -> None:

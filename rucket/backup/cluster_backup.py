@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.backup.outside_keys import KEYED_TABLES, count_outside_keys, describe_outside_keys
 from rucket.backup.scratch import scratch_directory
+from rucket.backup.succession import Predecessor, find_predecessor, require_successor
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.host import SYSTEM_HOST, Host
@@ -33,7 +34,6 @@ from rucket.model.errors import (
 )
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
-from rucket.ports.index import Table
 from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
@@ -175,7 +175,8 @@ async def back_up_cluster(
             # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(backup_time_ms, existing_backups), default=0)
             created_ms = max(context.clock.wall_ms(), newest_ms + 1)
-            checkpoint = await run(_dump_index, host, settings, scratch, bool(existing_backups))
+            predecessor = await run(find_predecessor, target, existing_backups)
+            checkpoint = await run(_dump_index, host, settings, scratch, predecessor)
             sealing_key = context.settings.sealing_key
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
@@ -202,7 +203,9 @@ async def back_up_cluster(
         )
 
 
-def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+def _dump_index(
+    host: Host, settings: Settings, scratch: str, predecessor: Predecessor | None
+) -> CheckpointFile:
     """Writes all index rows to a checkpoint in `scratch`.
 
     Fails if the store is being restored or may need a restore, because a new backup could expire
@@ -215,12 +218,9 @@ def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool)
                 "a backup is being restored to this store: wait for the restore to finish "
                 "before you create a new backup"
             )
-        if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
-            raise BackupTargetError(
-                "no backup was created, because this store has no buckets. If the store has "
-                "lost its data, restore an earlier backup. If the store is meant to be empty, "
-                "choose another backup target"
-            )
+        if predecessor is not None:
+            identity = host.directory(settings.storage.data_dir).read_identity()
+            require_successor(snapshot, predecessor, identity.created_ms)
         disk = host.open_disk()
         if (usage := index.disk_usage()) is not None:
             _check_budget(settings, disk, usage.rows_bytes)

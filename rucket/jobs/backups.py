@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.runner import Job, paced
+from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import OperatingError
 from rucket.ports.jobs import JobName
 
@@ -64,7 +64,8 @@ class BackupSchedule:
         retry_s = min(POLL_INTERVAL_S, self._interval_s)
         return Job(
             name=JobName.BACKUP,
-            step=paced(self.step),
+            step=self._counted_step,
+            unit="backups",
             leader_only=True,
             retry_s=retry_s,
             corruption_retry_s=retry_s,
@@ -99,6 +100,10 @@ class BackupSchedule:
             raise
         self._is_forced, self._last_backup_s = False, self._clock.monotonic_s()
         return 0.0
+
+    async def _counted_step(self) -> StepResult:
+        pause_s = await self.step()
+        return StepResult(pause_s, done_count=0 if pause_s else 1)
 
     async def _create(self) -> None:
         try:

@@ -84,3 +84,11 @@ def test_a_backup_that_keeps_failing_is_attempted_a_few_times_per_hour() -> None
     schedule.run_now()
     asyncio.run(schedule.step())
     assert len(backups.times_ms) == 1
+
+
+async def test_the_job_counts_backups_but_not_polls() -> None:
+    clock = FakeClock()
+    backups = Backups(clock)
+    job = BackupSchedule(backups, clock, backups, HOUR_S).job()
+
+    assert [(await job.step()).done_count for _ in range(2)] == [1, 0]

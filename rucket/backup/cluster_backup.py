@@ -288,7 +288,10 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
     """
     names = complete_backups(target)
     if not names:
-        raise ConfigurationError("there is no complete backup")
+        raise ConfigurationError(
+            "there is no complete backup. Check the backup's location, or create a backup with "
+            "`rucket backup`"
+        )
     if name and name not in names:
         raise ConfigurationError(
             f"there is no backup named {name}. Available backups: {', '.join(names)}"
@@ -317,25 +320,54 @@ async def restore_cluster(
             needs. Nothing was changed in either case.
         OperatingError: a read or write failed. The restore can be run again.
     """
-    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
-    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
+    async with loaded_rows(settings, context, target, backup, progress, host) as index:
+        return await restore_rows(
+            context, target, backup, index, progress, skip_sealed_keys=skip_sealed_keys
+        )
+
+
+@asynccontextmanager
+async def loaded_rows(
+    settings: Settings,
+    context: ServiceContext,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    progress: Progress,
+    host: Host = SYSTEM_HOST,
+) -> AsyncIterator[Index]:
+    """Yields a temporary index with the rows of a backup."""
     with (
         scratch_directory(settings, host.open_disk()) as scratch,
         closing(host.create_index(posixpath.join(scratch, "rows.db"))) as index,
     ):
-        await run(_load_rows, index, target, backup, progress)
-        skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
-        if skipped_count and not skip_sealed_keys:
-            raise ConfigurationError(
-                "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
-                "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
-                f"restore everything except the backup's {skipped_count} access keys"
-            )
-        # A restore that has skipped keys must not be resumed as a complete restore.
-        name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
-        source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
-        restore = Restore(context, source, lambda count: progress("versions", count, None))
-        return replace(await restore.run(), skipped_key_count=skipped_count)
+        await context.tasks.run_blocking(_load_rows, index, target, backup, progress)
+        yield index
+
+
+async def restore_rows(
+    context: ServiceContext,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    index: Index,
+    progress: Progress,
+    *,
+    skip_sealed_keys: bool,
+) -> RestoreReport:
+    """Restores a backup whose rows are in `index`. See `restore_cluster`."""
+    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
+    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
+    skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
+    if skipped_count and not skip_sealed_keys:
+        raise ConfigurationError(
+            "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
+            "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
+            f"restore everything except the backup's {skipped_count} access keys"
+        )
+    # A restore that has skipped keys must not be resumed as a complete restore.
+    name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
+    source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
+    restore = Restore(context, source, lambda count: progress("versions", count, None))
+    return replace(await restore.run(), skipped_key_count=skipped_count)
 
 
 def _describe_outside_secrets(backup: ClusterBackup, keys: Counter[str]) -> list[str]:

@@ -77,9 +77,14 @@ def render(settings: ServerSettings) -> str:
     }
     for name, values in settings.sections.items():
         sections.setdefault(name, {}).update(values)
+    return _HEADER + render_sections(sections)
+
+
+def render_sections(sections: Mapping[str, Mapping[str, SettingValue]]) -> str:
+    """Render sections, whose names may contain dots, as TOML."""
     # Sort the sections, because Pulumi does not preserve the order of stored keys.
     blocks = [_section(name, values) for name, values in sorted(sections.items()) if values]
-    return _HEADER + "".join(blocks)
+    return "".join(blocks)
 
 
 def console_settings(bind: str, port: int) -> dict[str, SettingValue]:

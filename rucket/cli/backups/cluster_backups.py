@@ -6,8 +6,9 @@ import asyncio
 import os
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rucket.backup import rehearsal
 from rucket.backup.cluster_backup import (
     back_up_cluster,
     choose_backup,
@@ -19,6 +20,7 @@ from rucket.cli.output.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
 from rucket.config.minio import settings_of_urls
 from rucket.config.sources import load_settings
+from rucket.daemon.scratch_store import scratch_store
 from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
@@ -28,10 +30,13 @@ from rucket.store.backups.manifest import COMPLETE, UNFINISHED
 
 if TYPE_CHECKING:
     from rucket.backup.cluster_backup import BackupResult
+    from rucket.backup.rehearsal import Rehearsal
     from rucket.config.settings import Settings
     from rucket.recovery.report import VerifyReport
     from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.store.backups.manifest import ClusterBackup
+
+_REHEARSALS_MAX: Final = 3
 
 
 def has_cluster_backups(location: str) -> bool:
@@ -109,6 +114,24 @@ def restore(
                 )
 
     return asyncio.run(run())
+
+
+def rehearse(settings: Settings, location: str, name: str, parent: Path) -> Rehearsal:
+    """Rehearses a restore in a temporary directory below `parent`."""
+
+    async def run() -> Rehearsal:
+        async with scratch_store(settings, parent) as (scratch, context):
+            with ProgressBars() as bars:
+                return await rehearsal.rehearse(
+                    scratch, context, _absolute(location), name, bars.show
+                )
+
+    # A rehearsal takes no lock, so a scheduled backup can expire the backup that is being read.
+    for _ in range(_REHEARSALS_MAX):
+        result = asyncio.run(run())
+        if name or not result.has_expired:
+            break
+    return result
 
 
 def verify(settings: Settings, location: str) -> VerifyReport:

@@ -5,16 +5,18 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+import msgspec
 import typer
 
 from rucket.backup.restore import restore as restore_backup
-from rucket.cli.backups.cluster_backups import has_cluster_backups, load_server_settings
+from rucket.cli.backups.cluster_backups import has_cluster_backups, load_server_settings, rehearse
 from rucket.cli.backups.cluster_backups import restore as restore_cluster_backup
 from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.running_node import with_running_node
+from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
@@ -64,6 +66,20 @@ def restore(
         ),
     ] = "",
     *,
+    rehearse_in: Annotated[
+        Path | None,
+        typer.Option(
+            "--rehearse-in",
+            metavar="DIR",
+            exists=True,
+            file_okay=False,
+            resolve_path=True,
+            help=(
+                "Only test a cluster backup: restore it into a temporary store below DIR, read "
+                "all versions back, and print the result as JSON. This needs no server."
+            ),
+        ),
+    ] = None,
     skip_sealed_keys: Annotated[
         bool,
         typer.Option(
@@ -73,6 +89,17 @@ def restore(
     ] = False,
 ) -> None:
     """Restore a backup."""
+    if rehearse_in is not None:
+        if data_dir is not None or skip_sealed_keys:
+            raise ConfigurationError(
+                "--rehearse-in cannot be combined with --data-dir or --skip-sealed-keys"
+            )
+        settings = load_settings(config, {})
+        settings.outbound.activate()
+        configure_logging("error", pretty=True, process="restore")
+        result = rehearse(settings, source, backup, rehearse_in)
+        typer.echo(msgspec.json.format(msgspec.json.encode(result)).decode())
+        raise typer.Exit(int(result.has_failed))
     if has_cluster_backups(source):
         settings = load_server_settings(config, data_dir)
         settings.outbound.activate()

@@ -1,0 +1,127 @@
+"""Proves a backup by restoring it into a scratch store and reading everything back."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rucket.backup.cluster_backup import choose_backup, loaded_rows, open_target, restore_rows
+from rucket.backup.read_back import PROBLEMS_MAX, ReadBack, read_back
+from rucket.datadir.host import SYSTEM_HOST
+from rucket.model.errors import RucketError, StorageFullError
+from rucket.ports.index import Table
+from rucket.state.rows import STATISTICS
+from rucket.store.backups.creation import complete_backups
+from rucket.store.backups.read_only_target import ReadOnlyTarget
+from rucket.store.space_budget import Purpose, SpaceBudget
+
+if TYPE_CHECKING:
+    from rucket.config.settings import Settings
+    from rucket.ports.backup_target import BackupTarget
+    from rucket.ports.index import Index
+    from rucket.recovery.report import Progress
+    from rucket.service.context import ServiceContext
+    from rucket.store.backups.manifest import ClusterBackup
+
+_ROW_COPY_COUNT: Final = 3
+"""Rows take space in the index and in the log, and the store keeps space for a checkpoint."""
+
+
+@dataclass(slots=True)
+class Rehearsal:
+    """The result of a rehearsal.
+
+    Attributes:
+        age_s: the age of the backup when the rehearsal started.
+        problems: the failures before or besides the failures in `versions`.
+        has_expired: whether the rehearsal failed, and the backup was deleted in the meantime.
+    """
+
+    backup: str = ""
+    age_s: float = 0.0
+    restore_s: float = 0.0
+    read_back_s: float = 0.0
+    bucket_count: int = 0
+    user_count: int = 0
+    access_key_count: int = 0
+    versions: ReadBack = field(default_factory=ReadBack)
+    problems: list[str] = field(default_factory=list)
+    has_expired: bool = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether anything could not be restored or read."""
+        return bool(self.problems or self.versions.failed_count)
+
+
+async def rehearse(
+    settings: Settings, context: ServiceContext, location: str, name: str, progress: Progress
+) -> Rehearsal:
+    """Rehearses the named backup, or the newest backup, in an empty store.
+
+    Raises:
+        OperatingError: the target is unreadable or does not have the backup.
+    """
+    run = context.tasks.run_blocking
+    target = ReadOnlyTarget(open_target(settings.backup, location, context.tasks))
+    try:
+        backup = await run(choose_backup, target, name)
+    except FileNotFoundError:  # The backup has expired since the listing.
+        backup = await run(choose_backup, target, name)
+    result = Rehearsal(backup.name, max(0, context.clock.wall_ms() - backup.created_ms) / 1000)
+    if backup.missing_blobs:
+        count = len(backup.missing_blobs)
+        result.problems.append(f"the backup skipped {count} damaged blobs when it was created")
+    try:
+        await _restore_and_read(settings, context, target, backup, progress, result)
+    except StorageFullError as error:
+        result.problems.append(f"{error}. Choose a scratch directory with more free space")
+    except RucketError as error:
+        result.problems.append(str(error))
+    if result.has_failed and backup.name not in await run(complete_backups, target):
+        result.has_expired = True
+        result.problems.insert(0, "the backup expired during the rehearsal: increase backup.keep")
+    return result
+
+
+async def _restore_and_read(
+    settings: Settings,
+    context: ServiceContext,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    progress: Progress,
+    result: Rehearsal,
+) -> None:
+    started_s = context.clock.monotonic_s()
+    async with loaded_rows(settings, context, target, backup, progress) as rows:
+        await context.tasks.run_blocking(_check_space, str(settings.storage.data_dir), rows)
+        report = await restore_rows(context, target, backup, rows, progress, skip_sealed_keys=True)
+        restored_s = context.clock.monotonic_s()
+        result.restore_s = restored_s - started_s
+        result.bucket_count, result.user_count = report.bucket_count, report.user_count
+        result.access_key_count = report.access_key_count
+        if report.skipped_key_count:
+            result.problems.append(
+                f"cannot decrypt {report.skipped_key_count} access keys: auth.sealing_key is "
+                "missing, or is not the key of the backed-up deployment"
+            )
+        result.problems += report.problems[:PROBLEMS_MAX]
+        result.versions = await read_back(context, rows, progress)
+        result.read_back_s = context.clock.monotonic_s() - restored_s
+
+
+def _check_space(directory: str, rows: Index) -> None:
+    """Fails before any object is downloaded, instead of filling the disk."""
+    usage = rows.disk_usage()
+    needed_bytes = 0 if usage is None else _ROW_COPY_COUNT * usage.rows_bytes
+    with rows.snapshot() as snapshot:
+        for _, value in snapshot.scan(Table.BUCKET_STATISTICS, b"", None, sys.maxsize):
+            statistics = STATISTICS.decode(value)
+            needed_bytes += statistics.size_bytes + statistics.noncurrent_size_bytes
+    budget = SpaceBudget.measure(SYSTEM_HOST.open_disk(), directory)
+    if not budget.allows(Purpose.DATA, needed_bytes):
+        raise StorageFullError(
+            f"the restore needs about {needed_bytes:,} bytes, but only "
+            f"{max(0, budget.available_bytes(Purpose.DATA)):,} bytes are available in {directory}"
+        )

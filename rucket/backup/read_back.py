@@ -71,6 +71,7 @@ class _Expected(NamedTuple):
     bucket_name: str
     key: str
     metadata: ObjectMetadata
+    is_hidden: bool = False
 
     def find(self, snapshot: Snapshot) -> list[tuple[ObjectMetadata, Content]]:
         bucket = find_bucket(snapshot, self.bucket_name)
@@ -98,7 +99,7 @@ async def read_back(context: ServiceContext, backup: IndexReader, progress: Prog
         if problem:
             result.failed_count += 1
             if len(result.problems) < PROBLEMS_MAX:
-                bucket, key, metadata = expected
+                bucket, key, metadata, _ = expected
                 version = version_id_of(metadata)
                 result.problems.append(f"{bucket}/{key}, version {version}: {problem}")
 
@@ -114,6 +115,10 @@ async def read_back(context: ServiceContext, backup: IndexReader, progress: Prog
 async def _check(context: ServiceContext, expected: _Expected, result: ReadBack) -> str:
     """Returns the problem of a version, or counts the version and returns an empty string."""
     found = context.index.read(expected.find)
+    if not found and expected.is_hidden:
+        # The merge rules drop such a version if its key was overwritten or deleted afterwards.
+        result.not_checked["the version lost a conflict between regions, and is not restored"] += 1
+        return ""
     if not found:
         return "the version is missing from the restored store"
     ((metadata, content),) = found
@@ -156,7 +161,7 @@ def _versions(backup: Snapshot) -> Iterator[_Expected]:
         for key, conflict in conflicts:
             bucket_name, object_key, _ = decode_history_key(key)
             if conflict.is_hidden and find_bucket(backup, bucket_name) is not None:
-                yield _Expected(bucket_name, object_key, conflict.metadata)
+                yield _Expected(bucket_name, object_key, conflict.metadata, is_hidden=True)
         after = conflicts[-1][0]
 
 

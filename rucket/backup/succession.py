@@ -7,7 +7,6 @@ the same sealing key. The creation timestamps of the buckets can, because a rest
 from __future__ import annotations
 
 import sys
-from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import BackupTargetError, CorruptionError
@@ -25,16 +24,20 @@ if TYPE_CHECKING:
 
 
 class Predecessor(NamedTuple):
-    """The newest backup that has buckets, and the creation timestamps of those buckets."""
+    """The newest backup that has buckets, and the creation timestamps of those buckets.
 
-    backup: ClusterBackup
+    The backup is None if every backup that may have buckets is damaged.
+    """
+
+    backup: ClusterBackup | None
     bucket_hlcs: frozenset[int]
 
 
 def find_predecessor(target: BackupTarget, names: Sequence[str]) -> Predecessor | None:
-    """Skips damaged backups, because they must not prevent new backups. This call blocks."""
+    """Returns None if none of the named backups has a bucket. This call blocks."""
+    damaged = None
     for name in reversed(names):
-        with suppress(CorruptionError, FileNotFoundError):
+        try:
             backup = read_backup(target, name)
             bucket_hlcs = frozenset(
                 BUCKET.decode(value).created_hlc
@@ -43,7 +46,9 @@ def find_predecessor(target: BackupTarget, names: Sequence[str]) -> Predecessor 
             )
             if bucket_hlcs:
                 return Predecessor(backup, bucket_hlcs)
-    return None
+        except (CorruptionError, FileNotFoundError):
+            damaged = Predecessor(None, frozenset())
+    return damaged
 
 
 def require_successor(snapshot: Snapshot, predecessor: Predecessor, node_created_ms: int) -> None:
@@ -61,6 +66,8 @@ def require_successor(snapshot: Snapshot, predecessor: Predecessor, node_created
             "lost its data, restore an earlier backup. If the store is meant to be empty, "
             "choose another backup target"
         )
+    if backup is None:
+        return  # Damage must not prevent the backup that repairs it.
     # The original store may have replaced all of its buckets since the backup.
     if node_created_ms > backup.created_ms or applied_position(snapshot)[0] < backup.position:
         raise BackupTargetError(

@@ -1,5 +1,7 @@
 """A new deployment must not displace the backups of the lost deployment that it replaces."""
 
+import shutil
+
 from tests.support.clients import client_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.server import RucketProcess
@@ -42,3 +44,15 @@ def test_a_store_may_start_without_buckets_and_replace_all_of_them(tmp_path):
         assert "has no buckets" in _back_up(server, target).stderr
         s3.create_bucket(Bucket="second")
         assert _back_up(server, target).returncode == 0
+
+
+def test_damaged_backups_are_repaired_but_not_displaced_by_an_empty_store(tmp_path):
+    target = tmp_path / "target"
+    with RucketProcess(tmp_path / "server") as server:
+        client_of(server).create_bucket(Bucket="data")
+        for _ in range(2):
+            assert _back_up(server, target).returncode == 0
+            shutil.rmtree(target / "rows")
+        client_of(server).delete_bucket(Bucket="data")
+
+        assert "has no buckets" in _back_up(server, target).stderr

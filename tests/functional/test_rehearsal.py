@@ -33,7 +33,7 @@ from tests.support.clients import boto_client, client_of, code_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.notification_receiver import Receiver, metric, notify
 from tests.support.polling import wait_until
-from tests.support.regions import Regions
+from tests.support.regions import NAMES, Regions
 from tests.support.rehearsal import rehearse, save_secrets
 from tests.support.server import ALICE, ROOT, RucketProcess
 from tests.support.stub_server import StubHandler, StubServer, server_tls
@@ -284,9 +284,9 @@ def _back_up_connected_region(directory, hook, replica):
         "notifications": {"webhook": [{"name": "hook", "url": hook.url}]},
         "replication": {"targets": [{"name": "far", "url": replica.url, **_ACCESS}]},
     }
-    regions = Regions(directory, {"eu": connections, "us": connections})
+    regions = Regions(directory, dict.fromkeys(NAMES, connections))
     with ExitStack() as stack:
-        (s3, _), server = regions.start(stack), regions.servers["eu"]
+        (s3, _), server = regions.start(stack), regions.servers[NAMES[0]]
         for each in regions.servers.values():
             _rucket(each, "admin", "job", "pause", "lifecycle")
         notify(s3, "hook:webhook")
@@ -324,9 +324,15 @@ def test_the_scratch_server_only_reads_the_backup_and_runs_no_rules(tmp_path, mo
         endpoint = stack.enter_context(_BackupEndpoint(tmp_path / "target"))
         settings = endpoint.settings | connections
 
-        report = rehearse(tmp_path, settings, s3_region="eu", backup_authority=endpoint.authority)
+        report = rehearse(
+            tmp_path, settings, s3_region=NAMES[0], backup_authority=endpoint.authority
+        )
         # The server isolates itself too, even if it gets all settings of the live region.
-        options = "-c", str(tmp_path / "eu/rucket.toml"), f"--rehearse-in={tmp_path / 'scratch'}"
+        options = (
+            "-c",
+            str(tmp_path / NAMES[0] / "rucket.toml"),
+            f"--rehearse-in={tmp_path / 'scratch'}",
+        )
         command = [sys.executable, "-m", "rucket", "restore", endpoint.directory, *options]
         subprocess.run(command, check=True, timeout=120)
 
@@ -423,3 +429,30 @@ def test_the_written_settings_restore_a_real_server(tmp_path, target, saved):
 
         assert "1 access keys" in ran.stdout, ran.stderr
         assert client_of(server).get_object(Bucket="kept", Key="sse-s3")["Body"].read() == _BODY
+
+
+@pytest.mark.slow
+def test_the_loser_of_a_conflict_is_read_back_unless_its_key_has_changed(tmp_path):
+    regions, keys = Regions(tmp_path), ("kept", "overwritten", "deleted")
+    first, second = regions.servers.values()
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        eu.create_bucket(Bucket="data")
+        wait_until(lambda: code_of(us.head_bucket, Bucket="data") == "ok", "the bucket replicates")
+        second.stop()
+        for key in keys:
+            eu.put_object(Bucket="data", Key=key, Body=_BODY)
+        first.stop()
+        second.start()
+        for key in keys:
+            us.put_object(Bucket="data", Key=key, Body=b"winner")
+        first.start()
+        regions.await_same("data")
+        eu.put_object(Bucket="data", Key="overwritten", Body=b"later")
+        eu.delete_object(Bucket="data", Key="deleted")
+        _rucket(first, "backup", tmp_path / "target", "--keep", 1)
+
+    report = rehearse(tmp_path, {"backup": {"target": str(tmp_path / "target")}})
+
+    assert (report["status"], report["versions"]["verified_count"]) == ("incomplete", 3)
+    assert list(report["versions"]["not_checked"].values()) == [2]

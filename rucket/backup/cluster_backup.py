@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.backup.outside_keys import KEYED_TABLES, count_outside_keys, describe_outside_keys
 from rucket.backup.scratch import scratch_directory
+from rucket.backup.succession import Predecessor, find_predecessor, require_successor
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.host import SYSTEM_HOST, Host
@@ -34,7 +35,6 @@ from rucket.model.errors import (
 from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
-from rucket.ports.index import Table
 from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
@@ -178,7 +178,8 @@ async def back_up_cluster(
             # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(backup_time_ms, existing_backups), default=0)
             created_ms = max(context.clock.wall_ms(), newest_ms + 1)
-            checkpoint = await run(_dump_index, host, settings, scratch, bool(existing_backups))
+            predecessor = await run(find_predecessor, target, existing_backups)
+            checkpoint = await run(_dump_index, host, settings, scratch, predecessor)
             sealing_key = context.settings.sealing_key
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
@@ -205,7 +206,9 @@ async def back_up_cluster(
         )
 
 
-def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+def _dump_index(
+    host: Host, settings: Settings, scratch: str, predecessor: Predecessor | None
+) -> CheckpointFile:
     """Writes all index rows to a checkpoint in `scratch`.
 
     Fails if the store is being restored or may need a restore, because a new backup could expire
@@ -218,12 +221,9 @@ def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool)
                 "a backup is being restored to this store: wait for the restore to finish "
                 "before you create a new backup"
             )
-        if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
-            raise BackupTargetError(
-                "no backup was created, because this store has no buckets. If the store has "
-                "lost its data, restore an earlier backup. If the store is meant to be empty, "
-                "choose another backup target"
-            )
+        if predecessor is not None:
+            identity = host.directory(settings.storage.data_dir).read_identity()
+            require_successor(snapshot, predecessor, identity.created_ms)
         disk = host.open_disk()
         if (usage := index.disk_usage()) is not None:
             _check_budget(settings, disk, usage.rows_bytes)
@@ -291,7 +291,10 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
     """
     names = complete_backups(target)
     if not names:
-        raise ConfigurationError("there is no complete backup")
+        raise ConfigurationError(
+            "there is no complete backup. Check the backup's location, or create a backup with "
+            "`rucket backup`"
+        )
     if name and name not in names:
         raise ConfigurationError(
             f"there is no backup named {name}. Available backups: {', '.join(names)}"
@@ -320,25 +323,54 @@ async def restore_cluster(
             needs. Nothing was changed in either case.
         OperatingError: a read or write failed. The restore can be run again.
     """
-    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
-    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
+    async with loaded_rows(settings, context, target, backup, progress, host) as index:
+        return await restore_rows(
+            context, target, backup, index, progress, skip_sealed_keys=skip_sealed_keys
+        )
+
+
+@asynccontextmanager
+async def loaded_rows(
+    settings: Settings,
+    context: ServiceContext,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    progress: Progress,
+    host: Host = SYSTEM_HOST,
+) -> AsyncIterator[Index]:
+    """Yields a temporary index with the rows of a backup."""
     with (
         scratch_directory(settings, host.open_disk()) as scratch,
         closing(host.create_index(posixpath.join(scratch, "rows.db"))) as index,
     ):
-        await run(_load_rows, index, target, backup, progress)
-        skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
-        if skipped_count and not skip_sealed_keys:
-            raise ConfigurationError(
-                "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
-                "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
-                f"restore everything except the backup's {skipped_count} access keys"
-            )
-        # A restore that has skipped keys must not be resumed as a complete restore.
-        name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
-        source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
-        restore = Restore(context, source, lambda count: progress("versions", count, None))
-        return replace(await restore.run(), skipped_key_count=skipped_count)
+        await context.tasks.run_blocking(_load_rows, index, target, backup, progress)
+        yield index
+
+
+async def restore_rows(
+    context: ServiceContext,
+    target: BackupTarget,
+    backup: ClusterBackup,
+    index: Index,
+    progress: Progress,
+    *,
+    skip_sealed_keys: bool,
+) -> RestoreReport:
+    """Restores a backup whose rows are in `index`. See `restore_cluster`."""
+    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
+    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
+    skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
+    if skipped_count and not skip_sealed_keys:
+        raise ConfigurationError(
+            "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
+            "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
+            f"restore everything except the backup's {skipped_count} access keys"
+        )
+    # A restore that has skipped keys must not be resumed as a complete restore.
+    name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
+    source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
+    restore = Restore(context, source, lambda count: progress("versions", count, None))
+    return replace(await restore.run(), skipped_key_count=skipped_count)
 
 
 def _describe_outside_secrets(backup: ClusterBackup, keys: Counter[str]) -> list[str]:

@@ -123,8 +123,9 @@ def check_canary(resources: Iterable[Mapping[str, Any]]) -> NodeStatus | None:
     for resource in resources:
         for kind in (CanaryKind(), CanaryPodKind()):
             if resource["type"] == kind.token:
+                state = plaintext(resource["outputs"])
                 try:
-                    found = kind.read(resource["id"], resource["outputs"], resource["outputs"])
+                    found = kind.read(resource["id"], state, state)
                 except SubstrateError:
                     return NodeStatus.UNREACHABLE
                 return NodeStatus(found.state["status"]) if found else NodeStatus.ABSENT

@@ -63,6 +63,9 @@ class Engine(Mocks):
             return args.name, {**args.inputs, **made, "sealing_key": None}
         if args.typ == MasterKeysKind.token:
             return args.name, {**args.inputs, "keys": [{"version": 1, "master_key": "ab" * 32}]}
+        if args.typ == "rucket:platform:IamUser":
+            key = {"access_key_id": args.name, "secret_access_key": "secret"}
+            return args.name, {**args.inputs, "user_id": args.name, "access_keys": [key]}
         addresses = {"endpoint": f"http://{args.name}", "metrics": f"http://{args.name}/metrics"}
         return args.name, {**args.inputs, **addresses}
 

@@ -4,9 +4,9 @@ import base64
 
 import pytest
 import yaml
-from rucket_platform.provider.services.canary_pod import CanaryPodKind
 
 from rucket_platform.components.kubernetes_region import canary_values
+from rucket_platform.provider.services.canary_pod import CanaryPodKind
 from rucket_platform.substrates.pods import Pods
 from rucket_platform.topology import model
 

@@ -8,11 +8,11 @@ from contextlib import closing
 
 import pytest
 from botocore.exceptions import ClientError
-from rucket_platform.watch.config import parse_config
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import retrying_client
 from rucket_platform.wait import wait_until
+from rucket_platform.watch.config import parse_config
 from tests.deploy.project import LOOPBACK, STACK, region
 from tests.deploy.queries import Prometheus
 from tests.support.server import free_ports

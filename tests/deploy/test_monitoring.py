@@ -69,7 +69,9 @@ def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project
         traffic = _Traffic(project)
         _set_quota(project, "photos")
         wait_until(
-            lambda: _nodes([labels for labels, _ in prometheus.now('up{job="rucket"} == 1')]) == NODES,
+            lambda: (
+                _nodes([labels for labels, _ in prometheus.now('up{job="rucket"} == 1')]) == NODES
+            ),
             timeout_s=WAIT_S_MAX,
             description="metrics of all nodes",
         )

@@ -19,7 +19,12 @@ from rucket_platform.wait import wait_until
 from rucket_platform.watch.config import parse_config
 from tests.support.server import free_ports
 
-_REGION = {"name": "eu", "endpoints": ["http://127.0.0.1:1"], "access_key": "a", "secret_key": "s3cret"}
+_REGION = {
+    "name": "eu",
+    "endpoints": ["http://127.0.0.1:1"],
+    "access_key": "a",
+    "secret_key": "s3cret",
+}
 _CONFIG = {"bucket": "probes", "regions": [_REGION]}
 _DELETED = 'rucket_canary_checks_total{check="delete",region="%s",result="passed"}'
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from chaos.verdicts.canary import canary_verdict
 from rucket_platform.clients.admin import AdminClient
+from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import TargetError
 from rucket_platform.targets.local_cluster import NodeLocation
 from rucket_platform.targets.local_deployment import local_deployment
@@ -156,7 +157,9 @@ def test_corruption_on_a_disk_is_reported(start, config, server):
 
 @pytest.mark.parametrize("is_applied", [True, False])
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
-def test_either_outcome_of_an_unacknowledged_request_is_accepted(start, faulty, s3, method, is_applied):
+def test_either_outcome_of_an_unacknowledged_request_is_accepted(
+    start, faulty, s3, method, is_applied
+):
     config, faults = faulty
     canary = start(config, 6)
     faults[method] = (503, is_applied)
@@ -193,6 +196,25 @@ def test_writes_pause_while_objects_cannot_be_deleted(start, faulty, monkeypatch
     faults.clear()
     _run(canary, 2)
     assert _value(canary, "checks_total", check="write", result="passed") == 11
+
+
+def test_a_key_for_only_the_prefix_is_sufficient(start, config, target, s3):
+    arn, condition = f"arn:aws:s3:::{config.bucket}", {"StringLike": {"s3:prefix": "canary/*"}}
+    statements = [
+        {"Effect": "Allow", "Action": "s3:*Object", "Resource": f"{arn}/canary/*"},
+        {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": arn, "Condition": condition},
+    ]
+    with IamClient(target.connection()) as iam:
+        iam.create_user(config.bucket, "/")
+        iam.put_policy(config.bucket, {"Version": "2012-10-17", "Statement": statements})
+        key = iam.create_access_key(config.bucket)
+    region = Region("eu", target.endpoints, key.access_key_id, key.secret_access_key)
+
+    canary = start(replace(config, regions=(region,)))
+    assert _value(canary, "checks_total", check="cleanup", result="passed") == _WARM_ROUNDS
+    s3.delete_object(**_object(canary, config, "old"))
+    _run(canary, 1)
+    assert _value(canary, "damaged_objects", kind="lost") == _value(canary, "findings_total") == 1
 
 
 def test_another_node_takes_over_from_a_dead_node(start, config, target):
@@ -245,7 +267,9 @@ def test_stalled_replication_is_reported_for_its_direction(start, tmp_path):
     locations = [NodeLocation(tmp_path / name) for name in ("eu", "us")]
     with local_deployment(locations, {"server": {"workers": 1}}) as deployment:
         targets = dict(zip(("eu", "us"), deployment.start(), strict=True))
-        regions = [Region.from_connection(n, t.endpoints, t.connection()) for n, t in targets.items()]
+        regions = [
+            Region.from_connection(n, t.endpoints, t.connection()) for n, t in targets.items()
+        ]
         canary = start(Config("both", tuple(regions), directions=(("eu", "us"), ("us", "eu"))), 0)
         canary.check_access(creates_bucket=True)
         admin = AdminClient(targets["eu"].connection())

@@ -179,7 +179,9 @@ def canary_values(region: str, pods: topology.Pods, image: str) -> dict[str, Any
     }
     if storage_class := (pods.values.get("persistence") or {}).get("storageClass"):
         values["persistence"] = {"storageClass": storage_class}
-    return deep_merge(values, {key: pods.values[key] for key in _CANARY_VALUES if key in pods.values})
+    return deep_merge(
+        values, {key: pods.values[key] for key in _CANARY_VALUES if key in pods.values}
+    )
 
 
 def deep_merge(values: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:

@@ -7,10 +7,17 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
-from rucket_platform.components.host_address import HostAddress, properties_of
 from rucket_platform.components.canary import canary_config
+from rucket_platform.components.host_address import HostAddress, properties_of
 from rucket_platform.components.kubernetes_region import canary_values
-from rucket_platform.provider.resources import Canary, CanaryArgs, CanaryPod, CanaryPodArgs, Monitoring, MonitoringArgs
+from rucket_platform.provider.resources import (
+    Canary,
+    CanaryArgs,
+    CanaryPod,
+    CanaryPodArgs,
+    Monitoring,
+    MonitoringArgs,
+)
 from rucket_platform.resources import product_version
 from rucket_platform.substrates.helm_releases import chart_digest
 
@@ -49,7 +56,9 @@ def create_monitoring(
     if declared is None:
         return None, []
     # The canary starts after its bucket exists, and stops before that bucket is deleted.
-    after_contents = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=list(monitored.contents)))
+    after_contents = pulumi.ResourceOptions.merge(
+        opts, pulumi.ResourceOptions(depends_on=list(monitored.contents))
+    )
     if not any(region.nodes for region in regions):
         return None, [_create_canary_pod(monitored, after_contents)] if declared.canary else []
     host = None if declared.host is None else monitored.topology.host_named(declared.host)

@@ -53,7 +53,11 @@ from {module} import main
 
 sys.exit(main())
 '''
-_PROGRAMS = {"rucket": "rucket.cli.main", "rucket-front": "rucket_platform.front.__main__", "rucket-canary": "rucket_platform.watch.__main__"}
+_PROGRAMS = {
+    "rucket": "rucket.cli.main",
+    "rucket-front": "rucket_platform.front.__main__",
+    "rucket-canary": "rucket_platform.watch.__main__",
+}
 # The modules that the load balancer needs. They may use only the server's dependencies.
 _LOAD_BALANCER_MODULES = (
     "__init__.py",

@@ -18,7 +18,7 @@ _POLICY = {
             "Action": ["s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:DeleteObjectVersion"],
             "Resource": f"{_ARN}/{PREFIX}*",
         },
-        # With a condition on the prefix, S3 would report a missing object as a denied access.
+        # With a condition on the prefix, each read of a deleted object would be a denied access.
         {
             "Effect": "Allow",
             "Action": [

@@ -33,7 +33,16 @@ class Region(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @classmethod
     def from_connection(cls, name: str, endpoints: tuple[str, ...], given: Connection) -> Self:
         """Return a region with the credentials, the CA and the proxy of a connection."""
-        return cls(name, endpoints, given.access_key_id, given.secret_access_key, given.s3_region, given.session_token, given.authority, given.proxy)
+        return cls(
+            name,
+            endpoints,
+            given.access_key_id,
+            given.secret_access_key,
+            given.s3_region,
+            given.session_token,
+            given.authority,
+            given.proxy,
+        )
 
     def __post_init__(self) -> None:
         for url in map(urlsplit, self.endpoints):

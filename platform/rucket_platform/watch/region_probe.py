@@ -54,7 +54,9 @@ class RegionProbe:
         for kind in Damage:
             metrics.findings.labels(region, kind)
             metrics.damaged.labels(region, kind).set_function(partial(self._count, kind))
-        metrics.unchecked.labels(region).set_function(lambda: time.monotonic() - self.checked_since_s)
+        metrics.unchecked.labels(region).set_function(
+            lambda: time.monotonic() - self.checked_since_s
+        )
 
     @property
     def checked_since_s(self) -> float:
@@ -155,7 +157,7 @@ class RegionProbe:
     def _note_failed_read(self, entry: Entry) -> None:
         """Count a failure, because a store with checksums reports corruption only as an error."""
         self._suspects[entry.name] = count = self._suspects.get(entry.name, 0) + 1
-        if count >= UNREADABLE_ROUNDS and not entry.is_deleted:
+        if count >= UNREADABLE_ROUNDS:
             self._conclude(entry, entry.damage or Damage.UNREADABLE)
 
     def _delete_oldest(self) -> None:

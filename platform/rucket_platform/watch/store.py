@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import threading
 from datetime import UTC, datetime
 from http import HTTPStatus
 from types import SimpleNamespace
@@ -16,6 +15,7 @@ from rucket_platform.s3model.signing import Signer, in_header, prepare
 from rucket_platform.s3model.transport import NoResponse, Transport
 
 if TYPE_CHECKING:
+    import threading
     from collections.abc import Callable, Mapping
 
     from rucket_platform.s3model.transport import Reply
@@ -118,6 +118,9 @@ class Store:
                 return b""
             # A plain 404 may come from a proxy, and proves nothing about the object.
             if error.code in ("NoSuchKey", "NoSuchBucket"):
+                return None
+            # This is S3's response for a missing object if the key may list only its own prefix.
+            if error.code == "AccessDenied" and name not in self.names(name):
                 return None
             raise
 

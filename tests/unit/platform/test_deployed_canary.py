@@ -3,7 +3,6 @@
 import json
 
 import pytest
-from rucket_platform.watch.config import parse_config
 
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts import canary
@@ -12,6 +11,7 @@ from rucket_platform.provider.services import canary as provider
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.topology.canary import BUCKET, with_canary
 from rucket_platform.topology.copies import copy_links
+from rucket_platform.watch.config import parse_config
 from tests.unit.platform.hosts.monitoring_host import Systemd
 from tests.unit.platform.resource_inputs import given
 
@@ -19,7 +19,11 @@ _ON = {"canary": True}
 
 
 def _region(name, port, **more):
-    return {"name": name, "nodes": [{"name": f"{name}-1", "port": port}], **more}
+    return {
+        "name": name,
+        "nodes": [{"name": f"{name}-1", "port": port, "metrics_port": port + 1}],
+        **more,
+    }
 
 
 def test_the_bucket_is_copied_only_in_the_declared_directions():

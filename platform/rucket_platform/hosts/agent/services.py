@@ -124,7 +124,9 @@ def _restart(
     directory.mkdir()
     for path, text in service["texts"].items():
         (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        system.write(directory / path, text, 0o600 if path == service.get("secret_input") else 0o644)
+        system.write(
+            directory / path, text, 0o600 if path == service.get("secret_input") else 0o644
+        )
     lines = _service_lines(
         service, program, f"rucket-{service['name']}", is_load_balancer=is_load_balancer
     )

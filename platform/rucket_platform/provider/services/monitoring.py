@@ -22,7 +22,15 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
     """Manages the monitoring services. Each element of `scraped` is `S3_REGION/NODE=URL`."""
 
     token = "rucket:platform:Monitoring"
-    compared = ("port", "grafana_port", "retention", "scraped", "data", "alertmanagers", "canary_port")
+    compared = (
+        "port",
+        "grafana_port",
+        "retention",
+        "scraped",
+        "data",
+        "alertmanagers",
+        "canary_port",
+    )
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "directory", *compared, "start_timeout_s"), True),
         "host": False,

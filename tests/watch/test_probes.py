@@ -284,7 +284,7 @@ def test_stalled_replication_is_reported_for_its_direction(start, tmp_path):
         with canary.running():
             await_more("eu", "passed")
             assert _value(canary, "replication_delay_seconds", region="eu", destination="us") > 0
-            admin._request("POST", "/jobs/region-replication/pause")
+            admin._request("POST", "/jobs/region-replication", {"paused": True})
             await_more("eu", "failed")
             await_more("us", "passed")
             wait_until(
@@ -292,7 +292,7 @@ def test_stalled_replication_is_reported_for_its_direction(start, tmp_path):
                 timeout_s=120,
                 description="a stall that outlasts its first object",
             )
-            admin._request("POST", "/jobs/region-replication/resume")
+            admin._request("POST", "/jobs/region-replication", {"paused": False})
             await_more("eu", "passed")
 
     assert _value(canary, "findings_total") == 0

@@ -1,5 +1,6 @@
 """Copies and multi-region bucket settings, with the real engine."""
 
+import json
 import sys
 from contextlib import ExitStack, closing
 
@@ -18,6 +19,10 @@ POLICY = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::photos/*"}],
 }
+
+
+def outputs_of(project):
+    return json.loads(project.pulumi("stack", "output", "--show-secrets", "-j").out)["regions"]
 
 
 def connection(outputs, user=None):
@@ -68,7 +73,7 @@ def test_clusters_copy_encrypted_objects_over_tls_in_both_directions(project, cl
     )
     state = (project.state / f"pulumi/state/.pulumi/stacks/rucket/{STACK}.json").read_text()
     assert project.settings("eu", "eu-1")["replication"]["targets"][0]["secret_key"] not in state
-    outputs = project.regions()
+    outputs = outputs_of(project)
     eu, us = (client(outputs[name], "app") for name in ("eu", "us"))
     project.kill_node("us", "us-1")
     assert copy(eu, us, "east", ServerSideEncryption="AES256")["ServerSideEncryption"] == "AES256"
@@ -85,7 +90,7 @@ def test_a_copy_survives_a_new_key_and_its_removal_from_the_list(project, client
         return project.run("up", **options)
 
     up()
-    outputs = project.regions()
+    outputs = outputs_of(project)
     eu, us = client(outputs["eu"]), client(outputs["us"])
     (old,) = project.settings("eu", "eu-1")["replication"]["targets"]
     copies["key_version"] = 2
@@ -120,7 +125,7 @@ def test_a_global_bucket_applies_everywhere_and_keeps_its_failover(project):
 
     project.run("up")
 
-    us = AdminClient(connection(project.regions()["us"]))
+    us = AdminClient(connection(outputs_of(project)["us"]))
     assert us.placement("state")["consistency"] == "Global"
     project.pulumi("preview", "--expect-no-changes")
 

@@ -14,7 +14,7 @@ from rucket_platform.errors import AdminApiError
 from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
 from rucket_platform.provider.contents.copy_key import CopyKeyKind
-from rucket_platform.settings_file.replication_section import target_settings
+from rucket_platform.settings_file.replication_section import address_settings, target_settings
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.topology.copies import copy_links, routing_of, with_copies
@@ -55,7 +55,7 @@ class Pair:
             )
             for name, digit in (("eu", "5"), ("us", "6"))
         }
-        target = target_settings(self.link, topology)
+        target = target_settings(self.link) | address_settings("eu", "us", topology)
         target |= {"secret_key": SECRET, "fallback_urls": [servers["us"].endpoint]}
         servers["eu"].config["replication"] = {"targets": [target]}
         start_together(servers.values(), stack)

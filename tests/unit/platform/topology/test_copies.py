@@ -5,7 +5,7 @@ import pytest
 from rucket.config.replication import ReplicationTargetSettings
 from rucket.validation.declared_buckets import read_replication
 from rucket_platform.errors import TopologyError
-from rucket_platform.settings_file.replication_section import target_settings
+from rucket_platform.settings_file.replication_section import address_settings, target_settings
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.topology.copies import copy_links, routing_of, with_copies
 
@@ -71,7 +71,11 @@ def test_both_directions_connect_every_pair_with_its_own_valid_target_and_key():
     topology = stack({"buckets": [{"name": "a." * 31 + end, "copies": copies} for end in "xy"]})
 
     targets = [
-        ReplicationTargetSettings(**target_settings(link, topology), secret_key="s" * 40)
+        ReplicationTargetSettings(
+            **target_settings(link),
+            **address_settings(link.source, link.destination, topology),
+            secret_key="s" * 40,
+        )
         for link in copy_links(topology)
     ]
     assert len({one.name for one in targets}) == len({one.access_key for one in targets}) == 12

@@ -14,6 +14,7 @@ from rucket_platform.settings_file import stack_models
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.topology import BUCKET_SETTINGS, CanonicalIdOf
+from rucket_platform.topology.model import ROUTING_SETTINGS
 from tests.unit.platform.settings_file.bucket_documents import (
     ARN,
     INVALID_CONDITIONS,
@@ -172,7 +173,9 @@ def test_stacks_and_declarations_cover_the_same_bucket_settings():
     }
     declared = set(BucketDeclaration.model_fields).difference(*parts_of_documents.values())
 
-    assert declared == set(stack_models.Bucket.model_fields) - {"force_destroy"}
+    # One server cannot order these settings after other regions and buckets, as a stack does.
+    stack_only = {"force_destroy", "copies", *ROUTING_SETTINGS}
+    assert declared == set(stack_models.Bucket.model_fields) - stack_only
     assert declared == {"name", *BUCKET_SETTINGS}
     assert dict(stack_models.Notification(target="a")) == dict(NotificationDeclaration(target="a"))
 

@@ -332,7 +332,7 @@ async def loaded_rows(
     context: ServiceContext,
     target: BackupTarget,
     backup: ClusterBackup,
-    progress: Progress,
+    progress: Callable[[str, int, int | None], None],
     host: Host = SYSTEM_HOST,
 ) -> AsyncIterator[Index]:
     """Yields a temporary index with the rows of a backup."""
@@ -349,7 +349,7 @@ async def restore_rows(
     target: BackupTarget,
     backup: ClusterBackup,
     index: Index,
-    progress: Progress,
+    progress: Callable[[str, int, int | None], None],
     *,
     skip_sealed_keys: bool,
 ) -> RestoreReport:

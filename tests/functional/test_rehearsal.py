@@ -310,17 +310,20 @@ def _back_up_connected_region(directory, hook, replica):
 
 @pytest.mark.slow
 def test_the_scratch_server_only_reads_the_backup_and_runs_no_rules(tmp_path, monkeypatch):
-    with Receiver() as hook, Receiver() as replica:
-        connections = _back_up_connected_region(tmp_path, hook, replica)
-    ports = [int(each.rpartition(":")[2]) for each in connections["geo"]["regions"]]
-    (tmp_path / "sitecustomize.py").write_text(_AUDIT)
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    monkeypatch.setenv("HTTPS_PROXY", hook.url)
     with ExitStack() as stack:
-        listeners = [
-            stack.enter_context(socket.create_server(("127.0.0.1", port)))
-            for port in (*ports, hook.server_port, replica.server_port)
-        ]
+        with Receiver() as hook, Receiver() as replica:
+            connections = _back_up_connected_region(tmp_path, hook, replica)
+            listeners = [stack.enter_context(each.socket.dup()) for each in (hook, replica)]
+        while pending := select.select(listeners, [], [], 0)[0]:  # The live regions opened these.
+            pending[0].accept()[0].close()
+        # The peer moves, because another process may already have taken its old port.
+        listeners.append(stack.enter_context(socket.create_server(("127.0.0.1", 0))))
+        places = connections["geo"]["regions"]
+        places[1] = f"{NAMES[1]}=127.0.0.1:{listeners[-1].getsockname()[1]}"
+        (tmp_path / "sitecustomize.py").write_text(_AUDIT)
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+        monkeypatch.setenv("RUCKET__GEO__REGIONS", json.dumps(places))
+        monkeypatch.setenv("HTTPS_PROXY", hook.url)
         endpoint = stack.enter_context(_BackupEndpoint(tmp_path / "target"))
         settings = endpoint.settings | connections
 

@@ -127,11 +127,11 @@ def rehearse(settings: Settings, location: str, name: str, parent: Path) -> Rehe
                 )
 
     # A rehearsal takes no lock, so a scheduled backup can expire the backup that is being read.
-    for _ in range(_REHEARSALS_MAX):
+    for _ in range(_REHEARSALS_MAX - 1):
         result = asyncio.run(run())
         if name or not result.has_expired:
-            break
-    return result
+            return result
+    return asyncio.run(run())
 
 
 def verify(settings: Settings, location: str) -> VerifyReport:

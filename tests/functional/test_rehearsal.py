@@ -37,6 +37,7 @@ from tests.support.regions import NAMES, Regions
 from tests.support.rehearsal import rehearse, save_secrets
 from tests.support.server import ALICE, ROOT, RucketProcess
 from tests.support.stub_server import StubHandler, StubServer, server_tls
+from tests.support.transcripts import Procedure
 from tests.support.vault_server import vault_server
 
 _ENCRYPTION = {"master_key": "1a" * 32, "kms_keys": ["named:" + "2b" * 32]}
@@ -459,3 +460,15 @@ def test_the_loser_of_a_conflict_is_read_back_unless_its_key_has_changed(tmp_pat
 
     assert (report["status"], report["versions"]["verified_count"]) == ("incomplete", 3)
     assert list(report["versions"]["not_checked"].values()) == [2]
+
+
+@pytest.mark.slow
+def test_the_manual_shows_the_real_report(tmp_path, target, saved, monkeypatch):
+    *_, scratch = save_secrets(tmp_path, saved)
+    monkeypatch.setenv("TMPDIR", scratch)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    examples = {"/mnt/backup": target, "/var/tmp": scratch}
+    durations = r"\d+\.\d s|\d+:\d\d:\d\d"
+
+    with Procedure("backup.md#rehearsing-a-restore", examples) as procedure:
+        procedure.run("rucketctl rehearse", RucketProcess(tmp_path), varying=durations)

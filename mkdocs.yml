@@ -59,6 +59,7 @@ nav:
   - Guides:
       - Deploy:
           - guides/deploy.md
+          - guides/production.md
           - guides/stack-changes.md
           - guides/deploy-hosts.md
           - guides/deploy-kubernetes.md
@@ -76,6 +77,7 @@ nav:
           - guides/import-sources.md
       - Verify and test:
           - guides/verify.md
+          - guides/canary.md
           - guides/load-tests.md
           - guides/conformance.md
           - guides/s3-model.md

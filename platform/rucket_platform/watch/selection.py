@@ -13,6 +13,7 @@ from rich.console import Console
 
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.copy_key import CopySecretKind
 from rucket_platform.stacks.outputs import read_outputs
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import endpoint_target
@@ -48,18 +49,10 @@ def _stack_config(stack: str, bucket: str, prefix: str, bundle: Path | None) -> 
     names = [region.name for region in deployment.regions]
     directions = list(permutations(names, 2))
     if not deployment.replicates:
-        buckets = {
-            resource["urn"].rpartition("::")[2]: resource["outputs"]
-            for resource in engine.resources()
-            if resource["type"] == BucketKind.token
-        }
-        rules = {
-            rule.get("ID")
-            for outputs in buckets.values()
-            for rule in (outputs.get("replication") or {}).get("Rules", ())
-        }
-        names = [name for name in names if f"{name}-{bucket}" in buckets] or names
-        directions = [pair for pair in directions if CopyLink(bucket, *pair).target in rules]
+        found = {(one["type"], one["urn"].rpartition("::")[2]) for one in engine.resources()}
+        names = [name for name in names if (BucketKind.token, f"{name}-{bucket}") in found] or names
+        links = {name for token, name in found if token == CopySecretKind.token}
+        directions = [pair for pair in directions if str(CopyLink(bucket, *pair)) in links]
     regions = []
     for name in names:
         target = target_of(stack, deployment, name)

@@ -65,8 +65,8 @@ class _BackupEndpoint(StubServer):
         write_certificate(directory.parent, "127.0.0.1")
         super().__init__(_BackupHandler, tls=server_tls(directory.parent))
         self.directory, self.methods, self.before_blob = directory, set(), lambda: None
-        self.authority = (directory.parent / "cert.pem").read_text()
-        self.settings = {**_KEYS, "backup": {"target": "s3://saved", "url": self.url, **_ACCESS}}
+        access = {**_ACCESS, "ca_pem": (directory.parent / "cert.pem").read_text()}
+        self.settings = {**_KEYS, "backup": {"target": "s3://saved", "url": self.url, **access}}
 
     def handle_error(self, *_):
         """Ignores the broken connections of an interrupted rehearsal."""
@@ -328,9 +328,7 @@ def test_the_scratch_server_only_reads_the_backup_and_runs_no_rules(tmp_path, mo
         endpoint = stack.enter_context(_BackupEndpoint(tmp_path / "target"))
         settings = endpoint.settings | connections
 
-        report = rehearse(
-            tmp_path, settings, s3_region=NAMES[0], backup_authority=endpoint.authority
-        )
+        report = rehearse(tmp_path, settings, s3_region=NAMES[0])
         # The server isolates itself too, even if it gets all settings of the live region.
         options = (
             "-c",
@@ -357,7 +355,7 @@ def test_the_scratch_data_is_private_and_is_removed_after_a_signal(tmp_path, tar
     with _BackupEndpoint(target) as endpoint, ExitStack() as stack:
         stack.callback(released.set)
         endpoint.before_blob = lambda: (reached.set(), released.wait())
-        arguments = save_secrets(tmp_path, endpoint.settings, backup_authority=endpoint.authority)
+        arguments = save_secrets(tmp_path, endpoint.settings)
         command = [sys.executable, "-m", "rucket_platform.ctl", "rehearse", *arguments]
         process = stack.enter_context(subprocess.Popen(command))
         stack.callback(process.terminate)
@@ -393,7 +391,7 @@ def test_a_backup_that_the_schedule_expires_is_replaced_by_the_newest(tmp_path):
         overwrite_and_back_up(_BODY)
         endpoint.before_blob = lambda: once.acquire(blocking=False) and overwrite_and_back_up(_PART)
 
-        report = rehearse(tmp_path, endpoint.settings, backup_authority=endpoint.authority)
+        report = rehearse(tmp_path, endpoint.settings)
 
     assert (report["status"], report["versions"]["verified_bytes"]) == ("passed", len(_PART))
 

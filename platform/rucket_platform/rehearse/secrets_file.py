@@ -22,14 +22,12 @@ class SavedRegion(msgspec.Struct, frozen=True):
 
     Attributes:
         settings: Sections of `rucket.toml`.
-        backup_authority: The CA of the backup's endpoint, as PEM.
     """
 
     s3_region: str
     access_key_id: str
     secret_access_key: str
     settings: dict[str, dict[str, Any]] = {}
-    backup_authority: str | None = None
 
     @property
     def backup_target(self) -> str:
@@ -43,8 +41,6 @@ class SavedRegion(msgspec.Struct, frozen=True):
         """
         sections = {name: dict(self.settings.get(name, {})) for name in _RESTORE_SECTIONS}
         sections["backup"]["target"] = None
-        if self.backup_authority:
-            sections["backup"] |= {"ca_pem": self.backup_authority, "ca_file": None}
         sections["server"] = {"region": self.s3_region}
         sections["auth"] = {
             "access_key": self.access_key_id,

@@ -13,8 +13,8 @@ from rucket_platform.rehearse.outcome import Outcome, Versions, describe
 from rucket_platform.rehearse.secrets_file import read_secrets
 
 _PLAIN = {"s3_region": "eu-1", "access_key_id": "root", "secret_access_key": "top-secret"}
-_SETTINGS = {"backup": {"target": "/saved", "ca_file": "/on/the/node"}, "geo": {"secret": "s"}}
-_SAVED = {**_PLAIN, "settings": _SETTINGS, "backup_authority": "a\nb"}
+_SETTINGS = {"backup": {"target": "/saved", "ca_pem": "a\nb"}, "geo": {"secret": "s"}}
+_SAVED = {**_PLAIN, "settings": _SETTINGS}
 _FILE = {"format_version": 1, "stack": "s", "regions": {"eu": _SAVED, "us": _SAVED, "ap": _PLAIN}}
 
 

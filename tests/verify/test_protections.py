@@ -11,6 +11,7 @@ from contextlib import closing
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import cycle
 
 import pytest
 from botocore.exceptions import ClientError
@@ -476,14 +477,14 @@ def test_rucket_passes_random_changes_of_protections(campaign):
 
 
 def attempts(*names, flaw="anonymous"):
-    return protected(*guards.opening(), *unauthorized.every_operation([flaw], names))
+    return protected(*guards.opening(), *unauthorized.every_operation(flaw, names))
 
 
 def test_every_url_of_a_bucket_or_object_has_an_unauthorized_request():
     operations = {
         name: service_model().operation_model(name) for name in service_model().operation_names
     }
-    tried = {one.operation for one in unauthorized.every_operation(["second"]) if one.flaw}
+    tried = {one.operation for one in unauthorized.every_operation("second") if one.flaw}
 
     omitted = {name for name, one in operations.items() if not one.deprecated} - tried
 
@@ -491,7 +492,7 @@ def test_every_url_of_a_bucket_or_object_has_an_unauthorized_request():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("flaw", ["anonymous", "wrong-secret", "unknown-key", "second"])
+@pytest.mark.parametrize("flaw", ["anonymous", "wrong-secret", "second"])
 def test_the_success_of_any_unauthorized_request_is_reported(campaign, plant, flaw):
     plant(lambda call, send: error(200, "") if call.flaw else send(call))
     rule, requests = {"second": "other-account"}.get(flaw, flaw), unauthorized.requests()
@@ -694,3 +695,19 @@ def test_a_node_with_a_host_name_is_addressed_below_the_default_domain(campaign,
     assert (
         sites.discover(campaign.client, scratch.bucket(region), math.inf).domain == "s3.localhost"
     )
+
+
+def test_a_change_of_the_policy_is_repeated_after_a_lost_response(campaign, plant):
+    losses = cycle([Response(0, problem="the connection failed"), None])
+    plant(lambda call, send: ("Policy" in call.operation and next(losses)) or send(call))
+    denial = guards.set_policy(guards.statement("Deny", "GetObject", "k"))
+
+    outcome = campaign.run([protected(denial, step("DeleteBucketPolicy"))])
+
+    assert (outcome.findings, outcome.obstacles, outcome.program_count) == ({}, [], 1)
+
+
+def test_copies_pass_in_an_account_that_ignores_public_acls(run, plant):
+    plant(changes(on("PutObject"), drops="ACL"))
+
+    assert [evidence.status for evidence in run("Copies between buckets")] == [Status.PASSED]

@@ -48,6 +48,7 @@ _PROPAGATION_S = 5
 # AWS states no limit, and seven seconds have been measured for a policy.
 _AMAZON_PROPAGATION_S = 60
 _SETTINGS = ("Bucket", "PublicAccessBlock", "LockConfiguration")
+_IDEMPOTENT = ("Part", "PartCopy", "Tagging", "Versioning", "BucketPolicy")
 
 
 def settling_pauses_s(client: Client) -> list[float]:
@@ -297,7 +298,7 @@ class Execution:
         return replace(call, parameters=kept | cursor.markers)
 
     def _send(self, one: Step, call: Call) -> Response:
-        is_idempotent = call.operation.endswith(("Part", "PartCopy", "Tagging", "Versioning")) or (
+        is_idempotent = call.operation.endswith(_IDEMPOTENT) or (
             not self.bucket.versioning
             and call.operation in {"PutObject", "CopyObject", "DeleteObject", "DeleteObjects"}
             and not {"IfMatch", "IfNoneMatch"} & call.parameters.keys()

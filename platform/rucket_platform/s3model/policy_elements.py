@@ -44,8 +44,8 @@ def _scopes(effect: str) -> Iterator[tuple[str, _Case]]:
     for prefix, sign in (("", ""), ("Not", "!")):
         by_action = statement(effect, f"{sign}GetObject DeleteObject", "k0*")
         by_resource = statement(effect, "GetObject PutObject", f"{sign}k0* k1")
-        yield f"{prefix}Action", _Case([by_action], actions)
         yield f"{prefix}Resource", _Case([by_resource], resources)
+        yield f"{prefix}Action", _Case([by_action], actions)
 
 
 def _principals(effect: str) -> Iterator[tuple[str, _Case]]:
@@ -148,8 +148,13 @@ def _cases(effect: str) -> Iterator[tuple[str, _Case]]:
     yield from (("Variables", case) for case in _variables(effect))
 
 
-def trials(effect: str, names: Sequence[str] = (), *, is_anonymous: bool = True) -> Iterator[Step]:
-    """Try all elements or the named ones, in statements with an effect."""
+def groups() -> list[Sequence[str]]:
+    """Divide the elements among programs, because a server error ends a program."""
+    return [SCOPES, [name for name in dict(_cases("Deny")) if name not in SCOPES]]
+
+
+def trials(effect: str, names: Sequence[str], *, is_anonymous: bool = True) -> Iterator[Step]:
+    """Try the named elements in statements with an effect."""
     grants = []
     if effect == "Deny" and is_anonymous:
         on_objects = statement("Allow", "GetObject PutObject DeleteObject", "*")
@@ -158,7 +163,7 @@ def trials(effect: str, names: Sequence[str] = (), *, is_anonymous: bool = True)
     # After these requests have worked, a refusal cannot be due to the permissions of the key.
     yield from (get("k0"), step("DeleteObject", "k0-gone"))
     for name, case in _cases(effect):
-        if not names or name in names:
+        if name in names:
             yield set_policy(*grants) if grants else step("DeleteBucketPolicy")
             policy = set_policy(*grants, *case.statements)
             yield replace(policy, tolerance="invalid") if case.is_refusable else policy

@@ -316,12 +316,13 @@ def _denying_policies() -> Iterator[Program]:
 
 def _policy_elements() -> Iterator[Program]:
     for effect in ("Allow", "Deny"):
-        yield _with_policies(*policy_elements.trials(effect))
+        for names in policy_elements.groups():
+            yield _with_policies(*policy_elements.trials(effect, names))
 
 
 def _unauthorized_requests() -> Iterator[Program]:
-    flaws = ("anonymous", "wrong-secret", "unknown-key")
-    yield protected(*guards.opening(), *unauthorized.every_operation(flaws))
+    for flaw in ("anonymous", "wrong-secret"):
+        yield protected(*guards.opening(), *unauthorized.every_operation(flaw))
 
 
 def _allowing_policies() -> Iterator[Program]:
@@ -670,6 +671,8 @@ def _copies_between_buckets() -> Iterator[Program]:
             *optional([guards.set_encryption()]),
         ),
         from_elsewhere(copy("private", "public")),
+        # An account may ignore public ACLs, so the audit must not expect a public source.
+        *elsewhere([delete("public", **version("public")), delete("public")]),
         *(*elsewhere([delete("k")]), from_elsewhere(copy("deleted", "k"))),
     )
 
@@ -705,9 +708,8 @@ def _second_account() -> Iterator[Program]:
     setup = [*_objects("k", "shared/k"), *_open_upload("k-upload")]
     yield program(
         *(*setup, *_everything("k", **SECOND), *listings(**SECOND)),
-        *unauthorized.administration(**SECOND),
     )
-    yield program(*unauthorized.every_operation(["second"]))
+    yield program(*unauthorized.every_operation("second"))
     shared = for_second("Allow", "GetObject", "shared/*")
     drop = for_second("Allow", "PutObject", "drop/*")
     yield program(

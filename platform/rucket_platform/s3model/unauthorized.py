@@ -117,12 +117,12 @@ def _reader_of(write: Step, operations: dict[str, Any]) -> str:
     return next((name for name in same if name[:3] == "Get" and "?" in url), "ListObjectsV2")
 
 
-def _attempts(steps: Sequence[Step], flaws: Sequence[str]) -> Iterator[Step]:
-    """Send steps with each flaw. The owner reads the subject of a write before and afterwards."""
+def _attempts(steps: Sequence[Step], flaw: str) -> Iterator[Step]:
+    """Send steps with a flaw. The owner reads the subject of a write before and afterwards."""
     operations, readers = _operations(), requests()
 
     def flawed(one: Step) -> list[Step]:
-        return optional(replace(one, flaw=flaw) for flaw in flaws)
+        return optional([replace(one, flaw=flaw)])
 
     writes: dict[str, list[Step]] = {}
     for one in steps:
@@ -136,8 +136,8 @@ def _attempts(steps: Sequence[Step], flaws: Sequence[str]) -> Iterator[Step]:
             yield from (*flawed(one), witness)
 
 
-def every_operation(flaws: Sequence[str], names: Sequence[str] = ()) -> list[Step]:
-    """Prepare a private bucket, and try all operations or the named ones with each flaw."""
+def every_operation(flaw: str, names: Sequence[str] = ()) -> list[Step]:
+    """Prepare a private bucket, and try all operations or the named ones with a flaw."""
     steps = [one for name, one in requests().items() if not names or name in names]
     locks = [one for one in steps if one.operation.endswith(_LOCKS)]
     removal = [one for one in steps if one.operation == "DeleteBucket"]
@@ -145,12 +145,12 @@ def every_operation(flaws: Sequence[str], names: Sequence[str] = ()) -> list[Ste
     return [
         *(ways.put(_KEY), ways.put("source"), ways.start(_UPLOAD), ways.part(_UPLOAD, 1)),
         *optional([tagging, *_settings("original"), guards.set_encryption()]),
-        *_attempts([one for one in steps if one not in (*locks, *removal)], flaws),
+        *_attempts([one for one in steps if one not in (*locks, *removal)], flaw),
         # Object Lock comes late, because it would be a second reason to refuse some requests.
         *optional([guards.set_lock(), guards.set_hold(_KEY, "OFF")]),
-        *_attempts(locks, flaws),
+        *_attempts(locks, flaw),
         # Only an empty bucket can be deleted.
-        *elsewhere(_attempts(removal, flaws)),
+        *elsewhere(_attempts(removal, flaw)),
     ]
 
 
@@ -159,8 +159,8 @@ def administration(**how: Any) -> list[Step]:
     steps = [
         one
         for name, one in requests().items()
-        if not one.key and name.startswith(("Get", "Put", "Update", "Delete", "CreateBucketM"))
-        if name != "DeleteObjects"
+        if not one.key and name.startswith(("Get", "Put", "Update", "Delete", "CreateBucket"))
+        if name not in {"CreateBucket", "DeleteObjects"}
         # A store may take a read that it does not know for a listing, which may be public.
         if name in model.OPERATIONS or not one.is_read
     ]

@@ -9,10 +9,13 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 __all__ = [
+    "Backup",
     "Bucket",
+    "Copies",
     "Credentials",
     "Deployment",
     "Device",
+    "Encryption",
     "Endpoint",
     "Group",
     "Host",
@@ -35,9 +38,12 @@ if TYPE_CHECKING:
     from rucket_platform.components.deployment import Deployment
     from rucket_platform.components.host_address import HostAddress
     from rucket_platform.settings_file.stack_models import (
+        Backup,
         Bucket,
+        Copies,
         Credentials,
         Device,
+        Encryption,
         Endpoint,
         Group,
         Host,

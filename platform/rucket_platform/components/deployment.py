@@ -7,6 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.backups import with_backup_settings
+from rucket_platform.components.bucket_links import BucketLinks
+from rucket_platform.components.encryption import DeliveredKeys
 from rucket_platform.components.host_address import (
     HostAddress,
     properties_of,
@@ -24,6 +27,7 @@ from rucket_platform.components.identity import declare_identity, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
+from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
@@ -36,8 +40,8 @@ from rucket_platform.provider.resources import (
     ChangeCheckArgs,
     Endpoint,
     EndpointArgs,
-    Monitoring,
-    MonitoringArgs,
+    MasterKeys,
+    MasterKeysArgs,
     RemovalGuard,
     RemovalGuardArgs,
     Replication,
@@ -45,6 +49,10 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
+from rucket_platform.topology.backups import destinations_first, with_backups
+from rucket_platform.topology.canary import with_canary
+from rucket_platform.topology.copies import with_copies
+from rucket_platform.topology.encryption import regions_without_keys
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -98,27 +106,37 @@ class Deployment(pulumi.ComponentResource):
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
         self._name = name
-        self._args = args
-        topology = args.topology
+        topology = with_copies(with_canary(with_backups(args.topology)))
+        self._args = replace(args, topology=topology)
         layouts = region_layouts(name, topology, args.directory, args.addresses)
         self._layouts = layouts
         self._check = ChangeCheck(
             stable_name(name, "changes"),
-            ChangeCheckArgs(layouts, owner),
+            ChangeCheckArgs(layouts, owner, regions_without_keys(topology) or None),
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
         )
+        self._links = BucketLinks(
+            topology, args.addresses, self._certificates, self._child_options()
+        )
         self.regions = self._create_on_hosts() if topology.hosts else self._create_without_hosts()
         endpoints = self._create_endpoints()
         self.endpoint = endpoints[0].endpoint if endpoints else None
-        self.monitoring = (
-            None
-            if topology.monitoring is None or not any(region.nodes for region in topology.regions)
-            else self._create_monitoring(topology.monitoring)
+        monitored = Monitored(
+            name,
+            topology,
+            args.directory,
+            args.release,
+            args.addresses,
+            self.regions,
+            owner,
+            list(self._guarded),
         )
+        self.monitoring, services = create_monitoring(monitored, self._child_options())
+        self._guarded += services
         RemovalGuard(
             f"{name}-removal",
             RemovalGuardArgs([region.name for region in topology.regions]),
@@ -134,6 +152,8 @@ class Deployment(pulumi.ComponentResource):
         outputs: dict[str, Any] = {"regions": self.regions}
         if declared.replicate:
             outputs["replicates"] = True
+        if declared.encryption or any(region.backup for region in declared.regions):
+            outputs["needs_saved_secrets"] = True
         if self.monitoring is not None:
             outputs["monitoring"] = self.monitoring
         if self.endpoint is not None:
@@ -150,10 +170,11 @@ class Deployment(pulumi.ComponentResource):
         hosts = HostsArgs(self._name, release, topology, addresses, release != release_name())
         check = create_check(hosts, self._child_options())
         after_check = pulumi.ResourceOptions(parent=self, depends_on=[check])
+        self._keys = self._create_master_keys(after_check)
         shared = create_shared_secrets(hosts, after_check) if topology.replicate else None
         regions: dict[str, Region] = {}
-        for region in topology.regions:
-            args = self._region_args(region, shared)
+        for region in destinations_first(topology):
+            args = self._region_args(with_backup_settings(region, self._links, regions), shared)
             if region.kubernetes is None:
                 host_args = HostRegionArgs(**args, hosts=hosts, check=check)
                 regions[region.name] = HostRegion(region.name, host_args, self._child_options())
@@ -165,15 +186,17 @@ class Deployment(pulumi.ComponentResource):
                     region.name, kubernetes_args, self._child_options()
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
-        return {name: region.outputs for name, region in regions.items()}
+        self._guarded += self._links.create(regions)
+        return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         """Create regions that run locally or in Kubernetes."""
         topology = self._args.topology
+        self._keys = self._create_master_keys(self._child_options())
         shared = self._create_replication() if topology.replicate else None
         regions: dict[str, Region] = {}
-        for region in topology.regions:
-            args = self._region_args(region, shared)
+        for region in destinations_first(topology):
+            args = self._region_args(with_backup_settings(region, self._links, regions), shared)
             if region.kubernetes is None:
                 regions[region.name] = Region(
                     region.name, RegionArgs(**args), self._child_options()
@@ -184,12 +207,13 @@ class Deployment(pulumi.ComponentResource):
                     region.name, kubernetes_args, self._child_options()
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
-        return {name: region.outputs for name, region in regions.items()}
+        self._guarded += self._links.create(regions)
+        return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
         declared = self._args.topology
         return {
-            "region": region,
+            "region": self._links.with_targets(region),
             "directory": self._args.directory / region.name,
             "command": self._args.command,
             "bind": declared.bind,
@@ -202,7 +226,17 @@ class Deployment(pulumi.ComponentResource):
             "proxies": self._proxies_of(region),
             "owner": self._owner,
             "layouts": self._layouts,
+            "master_keys": self._keys,
         }
+
+    def _create_master_keys(self, opts: pulumi.ResourceOptions) -> DeliveredKeys | None:
+        declared = self._args.topology.encryption
+        if declared is None:
+            return None
+        args = MasterKeysArgs(self._layouts, declared.key_version)
+        resource = MasterKeys(f"{self._name}-master-keys", args, opts)
+        self._guarded.append(resource)
+        return DeliveredKeys(declared, resource)
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
         declared = self._args.topology
@@ -309,39 +343,6 @@ class Deployment(pulumi.ComponentResource):
             for name in self._args.topology.endpoint_hosts
         ]
 
-    def _create_monitoring(self, declared: topology.Monitoring) -> dict[str, pulumi.Output[Any]]:
-        regions = self._args.topology.regions
-        host = None if declared.host is None else self._args.topology.host_named(declared.host)
-        monitoring = Monitoring(
-            f"{self._name}-monitoring",
-            MonitoringArgs(
-                stack=self._name,
-                # The underscore prevents a clash with a region name.
-                directory=str(self._args.directory / "_monitoring"),
-                port=declared.port,
-                grafana_port=declared.grafana_port,
-                retention=declared.retention,
-                alertmanagers=list(declared.alertmanagers) or None,
-                scraped=[
-                    one
-                    for region in regions
-                    if region.nodes
-                    for one in _scrape_targets(region, self.regions[region.name])
-                ],
-                data=self._args.topology.data.value,
-                host=None if host is None else properties_of(host, self._args.addresses),
-                start_timeout_s=self._args.topology.start_timeout_s,
-                owner=self._owner,
-            ),
-            self._child_options(),
-        )
-        self._guarded.append(monitoring)
-        return {
-            "prometheus": monitoring.prometheus,
-            "grafana": monitoring.grafana,
-            "tunnel": monitoring.tunnel,
-        }
-
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self, depends_on=[self._check])
 
@@ -360,12 +361,3 @@ def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> 
 def _region_argument(name: str, outputs: Mapping[str, Any]) -> pulumi.Output[str]:
     urls = pulumi.Output.all(*outputs["endpoints"])
     return urls.apply(lambda resolved: f"{name}={','.join(map(str, resolved))}")
-
-
-def _scrape_targets(
-    region: topology.Region, outputs: Mapping[str, Any]
-) -> list[pulumi.Output[str]]:
-    return [
-        pulumi.Output.concat(f"{region.s3_region}/{node.name}=", url)
-        for node, url in zip(region.nodes, outputs["metrics"], strict=True)
-    ]

@@ -37,12 +37,14 @@ from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
 from rucket_platform.substrates.local_process import code_fingerprint
 from rucket_platform.topology import CanonicalIdOf
+from rucket_platform.topology.encryption import ENCRYPTION
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from rucket_platform import topology
+    from rucket_platform.components.encryption import DeliveredKeys
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,7 @@ class RegionArgs:
         proxies: The derived proxy settings to merge into each node's `[server]` section.
         owner: The identity with which the deployment claims the nodes.
         layouts: The layouts of all regions, which locate the saved access keys.
+        master_keys: The generated master keys, if the stack declares `encryption`.
     """
 
     region: topology.Region
@@ -93,6 +96,7 @@ class RegionArgs:
     proxies: pulumi.Input[dict[str, Any]] | None = None
     owner: Mapping[str, Any] | None = None
     layouts: Sequence[dict[str, Any]] = ()
+    master_keys: DeliveredKeys | None = None
 
 
 class Region(pulumi.ComponentResource):
@@ -103,6 +107,7 @@ class Region(pulumi.ComponentResource):
             and `consoles` if any are declared, and `authority` if clients need a CA certificate.
         guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes are excluded
             so that `pulumi state delete` still works on them. Each node has its own removal check.
+        buckets: The bucket resources, by bucket name.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -116,6 +121,7 @@ class Region(pulumi.ComponentResource):
         self._credentials = self._create_credentials()
         self.guarded: list[pulumi.Resource] = [self._credentials]
         self._nodes = self._create_nodes()
+        self.buckets: dict[str, Bucket] = {}
         contents = self._create_contents()
         self.outputs = {
             "endpoints": [node.endpoint for node in self._nodes],
@@ -129,6 +135,11 @@ class Region(pulumi.ComponentResource):
             **self._location_outputs(),
         }
         self.register_outputs(self.outputs)
+
+    def after_buckets(self, *names: str) -> pulumi.ResourceOptions:
+        """Return the options for a resource in this region that needs the given buckets."""
+        needed = pulumi.ResourceOptions(depends_on=[self.buckets[name] for name in names])
+        return pulumi.ResourceOptions.merge(self._contents_options, needed)
 
     def _consoles(self) -> dict[str, Any]:
         """Return the web console URLs.
@@ -235,6 +246,9 @@ class Region(pulumi.ComponentResource):
             sections[CONSOLE] = merged_tables(sections.get(CONSOLE, {}), console)
         if self._args.proxies is not None:
             sections[SERVER] = merged_tables(sections.get(SERVER, {}), self._args.proxies)
+        if self._args.master_keys is not None:
+            keys = self._args.master_keys.settings()
+            sections[ENCRYPTION] = merged_tables(sections.get(ENCRYPTION, {}), keys)
         if region.is_cluster:
             sections[CLUSTER] = merged_tables(
                 sections.get(CLUSTER, {}),
@@ -278,7 +292,7 @@ class Region(pulumi.ComponentResource):
             ),
             self._child_options(),
         )
-        opts = self._content_options(provider)
+        opts = self._contents_options = self._content_options(provider)
         layouts = self._key_locations([region.name])
         self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
         iam = IamRecords(self._name, region, opts, layouts)
@@ -291,11 +305,12 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
-            resource = Bucket(
+            is_retained = bucket.is_retained or self._is_declared_elsewhere(bucket)
+            resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
-                opts=_retained(opts) if self._is_declared_elsewhere(bucket) else opts,
+                opts=_retained(opts) if is_retained else opts,
                 settings=settings,
             )
             self.guarded.append(resource)

@@ -13,7 +13,7 @@ import sys
 from dataclasses import dataclass
 from enum import StrEnum
 
-from rucket_platform.topology import BUCKET_SETTINGS
+from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
 
 class ChangeClass(StrEnum):
@@ -138,10 +138,11 @@ CHANGES = (
             *_field_paths(
                 "monitoring", "port", "grafana_port", "retention", "host", "alertmanagers"
             ),
+            *_field_paths("monitoring", "canary", "canary_port"),
         ),
         _IN_PLACE,
-        "This change restarts the affected service (the load balancer or Prometheus). If "
-        "Prometheus moves to another host, its existing metrics are not copied.",
+        "This change restarts the affected service (the load balancer, Prometheus or the canary). "
+        "If Prometheus moves to another host, its existing metrics are not copied.",
     ),
     Change(
         _field_paths(
@@ -156,8 +157,26 @@ CHANGES = (
         "rename a bucket that is not empty, first set `force_destroy: true` and run `up`.",
     ),
     Change(
+        _field_paths(f"{_REGION}.buckets[]", *ROUTING_SETTINGS),
+        _IN_PLACE,
+        "`up` waits until every replicating region applies the setting. It refuses to undo a "
+        "manual change of a bucket's home.",
+    ),
+    Change(
+        _field_paths(f"{_REGION}.buckets[].copies", "regions", "direction", "key_version"),
+        _ROLLING,
+        "The regions that send copies restart. A copy that is no longer listed is deleted only if "
+        "it is empty or has `force_destroy`. To keep it, declare the bucket in its region.",
+    ),
+    Change(
         _field_paths(
-            f"{_REGION}.users[]", "name", "display_name", "email", "access_keys", "policy"
+            f"{_REGION}.users[]",
+            "name",
+            "display_name",
+            "email",
+            "access_keys",
+            "policy",
+            "regions",
         ),
         _IN_PLACE,
         "`up` creates, updates and deletes users and keys to match the stack file. A user who "
@@ -212,6 +231,21 @@ CHANGES = (
         _field_paths("tls", "names", "certificate", "key", "authority"),
         _ROLLING,
         "Nodes load a new certificate without a restart. Turning TLS on or off restarts them.",
+    ),
+    Change(
+        _field_paths("encryption", "all_objects", "key_version"),
+        _ROLLING,
+        "The nodes restart one at a time and keep all earlier master keys. You cannot lower "
+        "`key_version`, and you can remove `encryption` only if you supply the keys yourself.",
+    ),
+    Change(
+        _field_paths(
+            f"{_REGION}.backup",
+            *("region", "url", "bucket", "prefix", "s3_region", "authority", "interval", "keep"),
+            *("credentials.access_key_id", "credentials.secret_access_key"),
+        ),
+        _ROLLING,
+        "The region's nodes restart one at a time. The backups at the previous target remain.",
     ),
     Change(
         (f"{_NODE}.cluster_port", *_field_paths("hosts[]", "address", "private_address", "port")),

@@ -44,6 +44,8 @@ from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider import erasure
 from rucket_platform.provider.contents.access_key import AccessKeyKind
 from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
+from rucket_platform.provider.contents.copy_key import CopyKeyKind, CopySecretKind
 from rucket_platform.provider.contents.region_contents import refresh_content
 from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.contents.user_keys import UserKeysKind
@@ -57,6 +59,7 @@ from rucket_platform.provider.guards.change_check import (
 from rucket_platform.provider.guards.data_guard import DataGuard
 from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
+from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_encryption_field
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
@@ -91,6 +94,8 @@ from rucket_platform.provider.resource_kind import (
     require_connection,
 )
 from rucket_platform.provider.schema.provider_schema import schema
+from rucket_platform.provider.services.canary import CanaryKind
+from rucket_platform.provider.services.canary_pod import CanaryPodKind
 from rucket_platform.provider.services.endpoint import EndpointKind, LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.settings_file.cluster_section import CLUSTER
@@ -112,6 +117,7 @@ _LAYOUTS = {
 _SERVICE_DIRECTORIES = {
     EndpointKind.token: layout.LOAD_BALANCER,
     MonitoringKind.token: layout.MONITORING,
+    CanaryKind.token: layout.CANARY,
 }
 _DIFF_KINDS = {
     (Effect.UPDATE, True, True): PropertyDiffKind.UPDATE,
@@ -312,6 +318,7 @@ class RucketProvider(Provider):
             if OWNER in inputs:
                 ownership.check_claims(before, after, inputs[OWNER])
             self._guard.check_deployment(before, after)
+            require_encryption_field(inputs)
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
             ownership.check_new_region(RegionLayout.from_host_secrets(inputs))
         elif (new := _placement(kind, inputs)) and ownership.check_placement(
@@ -414,6 +421,8 @@ def _kinds(
         ReplicationKind(nodes, releases, credentials_in_kubernetes),
         EndpointKind(LoadBalancers()),
         MonitoringKind(MonitoringServices()),
+        CanaryKind(),
+        CanaryPodKind(),
         HelmReleaseKind(releases, restarts),
         HostCheckKind(),
         HostSecretsKind(releases),
@@ -422,6 +431,9 @@ def _kinds(
         ChangeCheckKind(),
         RemovalGuardKind(),
         BucketKind(connection),
+        BucketRoutingKind(connection),
+        CopySecretKind(),
+        CopyKeyKind(connection),
         UserKind(connection),
         IamUserKind(connection, saved_keys.of),
         IamGroupKind(connection),
@@ -431,6 +443,7 @@ def _kinds(
         AccessKeyKind(connection, managed_key_ids),
         UserKeysKind(connection, saved_keys.of, managed_key_ids),
         KeyBackupKind(),
+        MasterKeysKind(),
     )
 
 

@@ -148,12 +148,12 @@ class Host(Section):
 
 
 class Credentials(Section):
-    """The root credentials of a region."""
+    """An access key, for a region's root user or for a backup bucket."""
 
     access_key_id: Secret
-    """The root user's access key ID."""
+    """The access key ID."""
     secret_access_key: Secret = Field(repr=False)
-    """The root user's secret access key."""
+    """The secret access key."""
 
 
 class Notification(Section):
@@ -167,6 +167,20 @@ class Notification(Section):
     """Send events only for keys with this prefix."""
     suffix: Text = ""
     """Send events only for keys with this suffix."""
+
+
+class Copies(Section):
+    """The other regions that get a copy of a bucket, in a stack without `replicate`."""
+
+    regions: Texts
+    """The names of the other regions. Each gets a versioned bucket with the same name and settings,
+    except for `notifications`, `consistency`, `replication` and `logging`. A region that declares
+    the bucket itself uses only its own settings."""
+    direction: Literal["one-way", "both"] = "one-way"
+    """With `one-way`, only this region's writes are copied. With `both`, the writes of each region
+    are copied to all other regions."""
+    key_version: Integer = 1
+    """Change this number to replace the secret keys that the regions use for copying."""
 
 
 class Bucket(Section):
@@ -198,7 +212,7 @@ class Bucket(Section):
     field, Object Lock stays enabled without a default retention."""
     encryption: Document | None = None
     """The `ServerSideEncryptionConfiguration` document of the S3 API. It cannot be `{}`, and it
-    requires an encryption key in the region's settings."""
+    requires the stack's `encryption` or a key in the region's settings."""
     lifecycle: Document | None = None
     """The `LifecycleConfiguration` document of the S3 API."""
     cors: Document | None = None
@@ -215,6 +229,25 @@ class Bucket(Section):
     """The maximum total size of all versions and unfinished uploads, such as `100GiB`."""
     quota_objects: Integer | None = None
     """The maximum number of versions and unfinished uploads."""
+    home: Text | None = None
+    """The name of the bucket's home region. Requires `replicate`. `up` refuses to undo a manual
+    change of the home. If you remove this field, the home stays where it is."""
+    consistency: Literal["Local", "Regional", "Global"] | None = None
+    """The bucket's consistency. `Global` requires `replicate`. If you remove this field, the
+    consistency becomes `Regional`."""
+    reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
+    """Which region serves reads. Requires `replicate`. If you remove this field, the value becomes
+    `Nearest`."""
+    replication: Document | None = None
+    """The `ReplicationConfiguration` document of the S3 API. A destination is a versioned bucket
+    that this region declares, or a bucket on a server in `settings.replication.targets`. `Role` is
+    optional. By default, a rule matches all objects, has its position as its `Priority`, and does
+    not replicate delete markers."""
+    logging: Document | None = None
+    """The `LoggingEnabled` document of the S3 API, without `TargetGrants`. This region must declare
+    the `TargetBucket`, with a policy that lets `logging.s3.amazonaws.com` write to it."""
+    copies: Copies | None = None
+    """Copy the bucket to other regions of this stack. This enables versioning."""
 
 
 class User(Section):
@@ -243,6 +276,9 @@ class User(Section):
     declared, the boundary is left as it is."""
     tags: Tags | None = None
     """The tags of an IAM user. If this field was never declared, tags are left as they are."""
+    regions: Texts = ()
+    """The other regions that also get this user, with its groups and managed policies, in a stack
+    without `replicate`. The user has different access keys in each region."""
 
 
 class Policy(Section):
@@ -324,6 +360,32 @@ class Kubernetes(Section):
     """Additional values for the Helm chart."""
 
 
+class Backup(Section):
+    """Scheduled backups. Set either `region`, or `url`, `bucket` and `credentials`."""
+
+    region: Text | None = None
+    """Another region of this stack, in which `up` creates the bucket and a restricted user. A stack
+    with `replicate` must use `url` instead."""
+    url: Text | None = None
+    """The S3 endpoint of a store outside this stack."""
+    bucket: Text | None = None
+    """The bucket. With `url`, it must exist. With `region`, the default is `rucket-backup-` and the
+    name of the backed-up region."""
+    prefix: Text | None = None
+    """The folder in the bucket. The default is the name of the backed-up region."""
+    s3_region: Text | None = None
+    """The region name of the outside bucket. The default is `us-east-1`."""
+    credentials: Credentials | None = None
+    """A key that may list the outside bucket, and get, put and delete its objects."""
+    authority: Secret | None = None
+    """The CA certificate that verifies `url`, as PEM text or the path of a PEM file. By default,
+    the system's CAs are used."""
+    interval: Text = "24h"
+    """The time between backups."""
+    keep: Integer = 7
+    """The number of backups to retain."""
+
+
 class Region(Section):
     """A single server or a cluster, with its buckets and users."""
 
@@ -341,6 +403,8 @@ class Region(Section):
     """Sections of `rucket.toml` for this region. They override the stack's settings key by key."""
     credentials: Credentials | None = None
     """The root credentials. By default, they are generated."""
+    backup: Backup | None = None
+    """Back up the region on a schedule."""
     buckets: Sequence[Bucket] = ()
     """The buckets to create."""
     users: Sequence[User] = ()
@@ -379,8 +443,18 @@ class Tls(Section):
     default, the system's CAs are used."""
 
 
+class Encryption(Section):
+    """Encryption at rest (SSE-S3), with a master key that the stack generates for all regions."""
+
+    all_objects: Flag = False
+    """Encrypt every new object. Otherwise, an object is encrypted only if its request or its
+    bucket asks for encryption."""
+    key_version: Integer = 1
+    """Increase this number to rotate the master key."""
+
+
 class Monitoring(Section):
-    """Prometheus, and Grafana if it is installed. In Kubernetes, leave this mapping empty."""
+    """Prometheus, and Grafana if it is installed. In Kubernetes, only `canary` applies."""
 
     port: Integer = 9090
     """The Prometheus port."""
@@ -392,6 +466,10 @@ class Monitoring(Section):
     """The host that runs Prometheus and Grafana. The default is the machine you deploy from."""
     alertmanagers: Texts = ()
     """The URLs of the Alertmanagers that receive the alerts."""
+    canary: Flag = False
+    """Run `rucketctl watch` against every region, with its own bucket and a restricted key."""
+    canary_port: Integer = 9089
+    """The port that serves the canary's metrics."""
 
 
 class Stack(Section):
@@ -423,5 +501,8 @@ class Stack(Section):
     """Serve HTTPS. Use `{}` for the default options. If this field is omitted, nodes serve plain
     HTTP.
     """
+    encryption: Encryption | None = None
+    """Generate a master key. Use `{}` for the default options, and save the key with `rucketctl
+    secrets`."""
     monitoring: Monitoring | None = None
     """Collect metrics and evaluate the alert rules. Use `{}` for the default options."""

@@ -42,6 +42,12 @@ BUCKET_SETTINGS = (
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 
+PLACEMENT_FIELDS = {"home": "home_region", "consistency": "consistency", "reads": "reads"}
+"""A bucket's multi-region settings, with their names in the admin API."""
+
+ROUTING_SETTINGS = (*PLACEMENT_FIELDS, "replication", "logging")
+"""The bucket settings that involve other regions or buckets, and are therefore applied last."""
+
 
 class DataRemoval(StrEnum):
     """What happens to a node's data when the node is destroyed."""
@@ -163,17 +169,35 @@ class CanonicalIdOf:
 
 
 @dataclass(frozen=True, slots=True)
+class Copies:
+    """The other regions that store a bucket. See `stack_models.Copies` for the fields.
+
+    Attributes:
+        is_mutual: Whether the writes of every region are copied to all other regions.
+    """
+
+    regions: tuple[str, ...]
+    is_mutual: bool = False
+    key_version: int = 1
+
+
+@dataclass(frozen=True, slots=True)
 class Bucket:
     """A declared bucket.
 
     Attributes:
         force_destroy: Whether the bucket may be deleted while it contains objects.
         settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
+        routing: The declared `ROUTING_SETTINGS`.
+        is_retained: Whether the bucket stays on the server when it is no longer declared.
     """
 
     name: str
     force_destroy: bool = False
     settings: Mapping[str, Any] = field(default_factory=dict)
+    routing: Mapping[str, Any] = field(default_factory=dict)
+    copies: Copies | None = None
+    is_retained: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +213,7 @@ class User:
     policies: tuple[str, ...] | None = None
     boundary: str | None = None
     tags: Mapping[str, str] | None = field(default=None, hash=False)
+    regions: tuple[str, ...] = ()
 
     @property
     def is_iam(self) -> bool:
@@ -206,6 +231,21 @@ class Pods:
     region_address: str | None = None
     endpoint: str | None = None
     values: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A region's scheduled backups. See `stack_models.Backup` for the fields."""
+
+    bucket: str
+    prefix: str
+    interval_s: float
+    keep: int
+    region: str | None = None
+    url: str | None = None
+    s3_region: str | None = None
+    credentials: Credentials | None = None
+    authority: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +268,7 @@ class Region:
     groups: tuple[Group, ...] = ()
     roles: tuple[Role, ...] = ()
     oidc_providers: tuple[OidcProvider, ...] = ()
+    backup: Backup | None = None
 
     @property
     def has_contents(self) -> bool:
@@ -239,6 +280,12 @@ class Region:
     def is_cluster(self) -> bool:
         """Whether the declared nodes form a cluster."""
         return len(self.nodes) > 1
+
+    @property
+    def replication_targets(self) -> list[dict[str, Any]]:
+        """The tables of the setting `replication.targets`."""
+        value = self.settings.get("replication", {}).get("targets")
+        return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
 
     def settings_of(self, node: Node) -> dict[str, dict[str, SettingValue]]:
         """Return the region's settings, overridden key by key with the node's own."""
@@ -262,6 +309,14 @@ class Tls:
 
 
 @dataclass(frozen=True, slots=True)
+class Encryption:
+    """The generated master keys. See `stack_models.Encryption` for the fields."""
+
+    key_version: int = 1
+    all_objects: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Monitoring:
     """The monitoring servers. See `stack_models.Monitoring` for the fields."""
 
@@ -270,6 +325,8 @@ class Monitoring:
     retention: str = "15d"
     host: str | None = None
     alertmanagers: tuple[str, ...] = ()
+    canary: bool = False
+    canary_port: int = 9089
 
 
 @dataclass(frozen=True, slots=True)
@@ -296,6 +353,7 @@ class Topology:
     hosts: tuple[Host, ...] = ()
     tls: Tls | None = None
     monitoring: Monitoring | None = None
+    encryption: Encryption | None = None
 
     @property
     def has_pods(self) -> bool:
@@ -307,7 +365,14 @@ class Topology:
         if not self.hosts:
             return [self.bind]
         host = self.host_of(node)
-        return list(dict.fromkeys((host.address, host.internal_address)))
+        names = [host.address, host.internal_address]
+        if any(bucket.copies for region in self.regions for bucket in region.buckets):
+            names.append(host.geo_address)
+        return list(dict.fromkeys(names))
+
+    def region_named(self, name: str) -> Region:
+        """Return the region with this name."""
+        return next(region for region in self.regions if region.name == name)
 
     def host_of(self, node: Node) -> Host:
         """The host that `node` runs on."""
@@ -328,7 +393,7 @@ class Topology:
         return self.replicate and any(
             type(entry) is type(declared) and entry.name == declared.name
             for other in self.regions
-            if other != region
+            if other.name != region.name
             for entry in (*other.buckets, *other.users)
         )
 

@@ -535,6 +535,7 @@ def applies_denied_writes(call, send):
         ),
         "DeleteObject",
         "DeleteObjects",
+        "RenameObject",
     ],
     ids=lambda names: names.split()[0],
 )

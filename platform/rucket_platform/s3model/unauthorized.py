@@ -141,16 +141,18 @@ def every_operation(flaw: str, names: Sequence[str] = ()) -> list[Step]:
     steps = [one for name, one in requests().items() if not names or name in names]
     locks = [one for one in steps if one.operation.endswith(_LOCKS)]
     removal = [one for one in steps if one.operation == "DeleteBucket"]
+    rename = [one for one in steps if one.operation == "RenameObject"]
     tagging = ways.set_tags(_KEY, [("original", "1")])
+    abac = step("PutBucketAbac", AbacStatus={"Status": "Disabled"})
     return [
         *(ways.put(_KEY), ways.put("source"), ways.start(_UPLOAD), ways.part(_UPLOAD, 1)),
-        *optional([tagging, *_settings("original"), guards.set_encryption()]),
-        *_attempts([one for one in steps if one not in (*locks, *removal)], flaw),
+        *optional([tagging, *_settings("original"), guards.set_encryption(), abac]),
+        *_attempts([one for one in steps if one not in (*locks, *removal, *rename)], flaw),
         # Object Lock comes late, because it would be a second reason to refuse some requests.
         *optional([guards.set_lock(), guards.set_hold(_KEY, "OFF")]),
         *_attempts(locks, flaw),
-        # Only an empty bucket can be deleted.
-        *elsewhere(_attempts(removal, flaw)),
+        # Only an empty bucket can be deleted, and a rename needs a bucket without versioning.
+        *elsewhere([*_attempts(removal, flaw), ways.put(_KEY), *_attempts(rename, flaw)]),
     ]
 
 

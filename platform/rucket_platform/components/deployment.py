@@ -30,6 +30,7 @@ from rucket_platform.components.kubernetes_region import KubernetesRegion, Kuber
 from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
+from rucket_platform.components.restores import check_restore
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
 from rucket_platform.provider.regions.replication import obsolete_replication_directory
@@ -52,7 +53,7 @@ from rucket_platform.settings_file.proxy_networks import proxy_settings, receive
 from rucket_platform.topology.backups import destinations_first, with_backups
 from rucket_platform.topology.canary import with_canary
 from rucket_platform.topology.copies import with_copies
-from rucket_platform.topology.encryption import regions_without_keys
+from rucket_platform.topology.encryption import declared_key_digests
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -102,6 +103,7 @@ class Deployment(pulumi.ComponentResource):
         self, name: str, args: DeploymentArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         exit_quietly_when_interrupted()
+        check_restore(args.topology)
         owner, opts = declare_identity(name, opts)
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
@@ -112,7 +114,7 @@ class Deployment(pulumi.ComponentResource):
         self._layouts = layouts
         self._check = ChangeCheck(
             stable_name(name, "changes"),
-            ChangeCheckArgs(layouts, owner, regions_without_keys(topology) or None),
+            ChangeCheckArgs(layouts, owner, declared_key_digests(topology) or None),
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []

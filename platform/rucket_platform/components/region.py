@@ -9,6 +9,7 @@ import pulumi
 
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.iam_records import IamRecords
+from rucket_platform.components.restores import pause_for_restore
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
@@ -278,6 +279,8 @@ class Region(pulumi.ComponentResource):
     def _create_contents(self) -> dict[str, Any]:
         """Create the buckets, users and IAM resources, and return their outputs."""
         region = self._args.region
+        after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
+        pauses = pause_for_restore(self._args, after_nodes)
         if not region.has_contents:
             return {}
         provider = RegionProvider(
@@ -290,7 +293,7 @@ class Region(pulumi.ComponentResource):
                 secret_access_key=self._credentials.secret_access_key,
                 **self._ca_outputs(),
             ),
-            self._child_options(),
+            pulumi.ResourceOptions(parent=self, depends_on=pauses),
         )
         opts = self._contents_options = self._content_options(provider)
         layouts = self._key_locations([region.name])

@@ -220,7 +220,7 @@ class ChangeCheckArgs:
 
     layouts: list[dict[str, Any]]
     owner: Mapping[str, Any] | None = None
-    regions_without_keys: list[str] | None = None
+    declared_keys: dict[str, list[str]] | None = None
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):

@@ -62,6 +62,7 @@ from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
 from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_encryption_field
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
+from rucket_platform.provider.guards.restore_pause import RestorePauseKind
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
@@ -430,6 +431,7 @@ def _kinds(
         IdentityKind(),
         ChangeCheckKind(),
         RemovalGuardKind(),
+        RestorePauseKind(),
         BucketKind(connection),
         BucketRoutingKind(connection),
         CopySecretKind(),

@@ -33,7 +33,13 @@ from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
-from rucket_platform.stacks.recovery_secrets import collect_secrets, save_reminder, save_secrets
+from rucket_platform.stacks.recovery_secrets import (
+    collect_secrets,
+    erases_master_keys,
+    require_saved_keys,
+    save_reminder,
+    save_secrets,
+)
 from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
 from rucket_platform.stacks.replication_shutdown import (
@@ -245,13 +251,18 @@ class Commands:
         return 0
 
     def _check_erasure(self) -> None:
-        """Raise the provider's refusal to erase volumes before any resource is removed."""
+        """Refuse to erase protected volumes or unsaved keys before any resource is removed."""
         consent = read_consent(self._workspace.stack_file)
+        resources = self._engine.resources()
         if consent.keeps_data or consent.kept_releases or not consent.has_topology:
-            for entry in self._engine.resources():
+            for entry in resources:
                 if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token, NodeKind.token):
                     require_stack_file(entry.get("inputs") or {}, consent)
                     permitted_state(entry["type"], entry.get("outputs") or {}, consent)
+        if not consent.keeps_data and erases_master_keys(resources):
+            outputs = self._engine.last_outputs()
+            if "regions" in outputs:
+                require_saved_keys(self._workspace, read_outputs(outputs), resources)
 
     def status(self) -> int:
         """Show the live status of nodes and replication. Returns 1 unless everything is running."""

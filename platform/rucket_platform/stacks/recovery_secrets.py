@@ -6,13 +6,15 @@ The workspace records a digest of the last saved file, so that `up` can report a
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.components.pod_secrets import secret_setting
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
-from rucket_platform.provider.guards.master_keys import MasterKeysKind
+from rucket_platform.provider.erasure import may_erase
+from rucket_platform.provider.guards.master_keys import MasterKeysKind, deployed_keys
 from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.regions.credentials import stored_sealing_key
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
@@ -26,7 +28,7 @@ from rucket_platform.topology.encryption import ENCRYPTION
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rucket_platform.stacks.outputs import DeploymentOutputs
+    from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
     from rucket_platform.stacks.workspace import Workspace
 
 _NODE_TYPES = (NodeKind.token, HostNodeKind.token, HelmReleaseKind.token)
@@ -39,13 +41,17 @@ def collect_secrets(
 ) -> dict[str, Any]:
     """Return the document that `rucketctl rehearse` reads."""
     states = [(entry["type"], plaintext(entry.get("outputs") or {})) for entry in resources]
-    keys = next((state["keys"] for kind, state in states if kind == MasterKeysKind.token), None)
+    keys = {}
+    for kind, state in states:
+        if kind == MasterKeysKind.token:  # A program can have several deployments.
+            keys |= dict.fromkeys((one["name"] for one in state["layouts"]), deployed_keys(state))
     nodes = {state["region"]: state for kind, state in states if kind in _NODE_TYPES}
     regions = {}
     for region in deployment.regions:
         settings = _restore_settings(nodes.get(region.name, {}))
-        if keys:
-            settings[ENCRYPTION] = settings.get(ENCRYPTION, {}) | master_key_settings(keys)
+        if region.name in keys:
+            generated = master_key_settings(keys[region.name])
+            settings[ENCRYPTION] = settings.get(ENCRYPTION, {}) | generated
         if BACKUP in settings:
             settings[BACKUP] = _from_outside(settings[BACKUP], deployment)
         regions[region.name] = {
@@ -64,6 +70,8 @@ def _restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     settings = {name: dict(sections[name]) for name in _SECTIONS if sections.get(name)}
     if secret := secret_setting(values, node.get("region", ""), BACKUP, "secret_key"):
         settings[BACKUP]["secret_key"] = secret
+    if not settings.get(BACKUP, {}).get("target"):
+        settings.pop(BACKUP, None)  # The stack's tuning settings also reach this region.
     sealing_key = sections.get("auth", {}).get("sealing_key")
     if sealing_key is None and "directory" in node:
         sealing_key = stored_sealing_key(Path(node["directory"]).parent)
@@ -73,12 +81,42 @@ def _restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
 def _from_outside(backup: Mapping[str, Any], deployment: DeploymentOutputs) -> dict[str, Any]:
     """Replace an address that only the nodes may reach with the address for clients."""
     settings = {key: value for key, value in backup.items() if key not in _SCHEDULE}
+    if (region := _destination(backup, deployment)) is not None:
+        settings.pop("ca_file", None)
+        settings["url"], *settings["fallback_urls"] = region.endpoints
+    return settings
+
+
+def _destination(backup: Mapping[str, Any], deployment: DeploymentOutputs) -> RegionOutputs | None:
+    """Return the region that stores a backup, or None if the backup is outside the stack."""
     for region in deployment.regions:
         key_ids = {key_id for user in region.users for key_id, _ in user.access_keys}
         if backup.get("access_key") in key_ids:
-            settings.pop("ca_file", None)
-            settings["url"], *settings["fallback_urls"] = region.endpoints
-    return settings
+            return region
+    return None
+
+
+def erases_master_keys(resources: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether the state lets `down` erase generated master keys."""
+    return any(entry["type"] == MasterKeysKind.token for entry in resources) and any(
+        entry["type"] in _NODE_TYPES and may_erase(plaintext(entry.get("outputs") or {}))
+        for entry in resources
+    )
+
+
+def require_saved_keys(
+    workspace: Workspace, deployment: DeploymentOutputs, resources: Sequence[Mapping[str, Any]]
+) -> None:
+    """Refuse to erase unsaved master keys if a backup will outlive the stack."""
+    document = collect_secrets(workspace.stack, deployment, resources)
+    reminder = save_reminder(workspace, lambda: document)
+    for region in document["regions"].values():
+        backup = region["settings"].get(BACKUP)
+        if reminder and backup and _destination(backup, deployment) is None:
+            raise StackError(
+                f"`down` would erase the master keys that the backups in {backup['target']} need. "
+                f"Nothing was removed. {reminder}"
+            )
 
 
 def save_secrets(workspace: Workspace, document: Mapping[str, Any], file: Path) -> None:
@@ -93,9 +131,23 @@ def save_secrets(workspace: Workspace, document: Mapping[str, Any], file: Path) 
             f"{file} exists, and may hold the only copy of an earlier key. Nothing was written. "
             "Choose another file name."
         )
-    write_private(file, text)
+    if not file.exists():
+        _create_private(file, text)
     _receipt(workspace).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_private(_receipt(workspace), digest(text))
+
+
+def _create_private(file: Path, text: str) -> None:
+    # `write_private` would delete FILE.new, which can be another file of the operator.
+    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    try:
+        with os.fdopen(descriptor, "w", encoding="utf-8") as output:
+            output.write(text)
+            output.flush()
+            os.fsync(descriptor)
+    except BaseException:
+        file.unlink()
+        raise
 
 
 def save_reminder(workspace: Workspace, collect: Callable[[], Mapping[str, Any]]) -> str | None:

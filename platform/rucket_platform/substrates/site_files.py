@@ -164,8 +164,17 @@ def read_master_keys(directory: str) -> FoundMasterKeys:
         found["saved"] = parse_master_keys(Path(directory, MASTER_KEYS).read_bytes())
     with contextlib.suppress(FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
         settings = tomllib.loads(Path(directory, "rucket.toml").read_text(encoding="utf-8"))
-        found["configured"] = configured_master_keys(settings["storage"]["encryption"])
+        section = settings["storage"]["encryption"]
+        found["configured"] = configured_master_keys(section)
+        if "key_file" in section:
+            text = Path(directory, section["key_file"]).read_text("utf-8-sig", errors="replace")
+            found["configured"] += parse_key_file(text)
     return found
+
+
+def parse_key_file(text: str) -> list[str]:
+    """Return the entries of a `key_file`, without validating them."""
+    return [word for line in text.splitlines() for word in line.partition("#")[0].split()]
 
 
 def parse_master_keys(content: bytes) -> list[MasterKey]:

@@ -26,7 +26,7 @@ def backup_name(region: str) -> str:
 
 def check_backups(topology: Topology) -> None:
     """Check that each backup has its own target, which is not backed up into the region again."""
-    targets: dict[tuple[str | None, ...], str] = {}
+    targets: dict[str, str] = {}
     for position, region in enumerate(topology.regions):
         path, backup = f"regions[{position}]", region.backup
         if backup is None:
@@ -36,11 +36,16 @@ def check_backups(topology: Topology) -> None:
                 raise TopologyError(
                     field_path, "this setting is controlled by the region's `backup`. Remove it."
                 )
-        target = (backup.region, backup.url, backup.bucket, backup.prefix)
-        if (first := targets.setdefault(target, region.name)) != region.name:
-            raise TopologyError(
-                f"{path}.backup.prefix", f"region {first} uses this prefix. Choose another prefix."
-            )
+        store = backup.region or str(backup.url).rstrip("/").lower()
+        target = f"{store}/{backup.bucket}/{backup.prefix}/"
+        for name, other in targets.items():
+            if target.startswith(other) or other.startswith(target):
+                raise TopologyError(
+                    f"{path}.backup.prefix",
+                    f"region {name} uses this prefix, or a prefix that overlaps it. Choose another "
+                    "prefix.",
+                )
+        targets[region.name] = target
         if backup.region is not None:
             _check_destination(topology, region, backup, f"{path}.backup")
     destinations_first(topology)
@@ -67,6 +72,14 @@ def _check_destination(topology: Topology, source: Region, backup: Backup, path:
             f"set `kubernetes.endpoint` of region {destination.name}, so that `up` can create the "
             "bucket for the backups",
         )
+    for bucket in destination.buckets:
+        if bucket.name == backup.bucket and _expires_files(bucket, f"{backup.prefix}/"):
+            raise TopologyError(
+                f"{path}.bucket",
+                f"a lifecycle rule of bucket {bucket.name} expires current objects, which would "
+                "damage even the newest backup, because backups share files. Limit the rule to "
+                "noncurrent versions or to another prefix, and set `backup.keep` instead.",
+            )
     for region in topology.regions:
         if any(user.name.lower() == backup_name(source.name) for user in region.users):
             raise TopologyError(
@@ -80,6 +93,22 @@ def _check_destination(topology: Topology, source: Region, backup: Backup, path:
                 f"bucket {backup.bucket} has `copies`, so a backup could contain the earlier "
                 "backups. Choose a bucket without copies.",
             )
+
+
+def _expires_files(bucket: Bucket, prefix: str) -> bool:
+    """Whether a lifecycle rule can delete current, untagged objects below the prefix."""
+    for rule in (bucket.settings.get("lifecycle") or {}).get("Rules", ()):
+        selection = rule.get("Filter", rule)
+        selection = selection.get("And", selection)
+        selected = selection.get("Prefix", "")
+        if (
+            rule["Status"] == "Enabled"
+            and rule.get("Expiration", {}).keys() & {"Days", "Date"}
+            and not (selection.get("Tag") or selection.get("Tags"))
+            and (prefix.startswith(selected) or selected.startswith(prefix))
+        ):
+            return True
+    return False
 
 
 def destinations_first(topology: Topology) -> list[Region]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
@@ -13,7 +14,8 @@ if TYPE_CHECKING:
 ENCRYPTION = "storage.encryption"
 """The section of `rucket.toml` with the master keys."""
 
-_KEY_SETTINGS = ("master_key", "previous_keys", "key_file")
+_INLINE_KEY_SETTINGS = ("master_key", "previous_keys")
+_KEY_SETTINGS = (*_INLINE_KEY_SETTINGS, "key_file")
 
 
 def check_encryption(topology: Topology) -> None:
@@ -42,11 +44,27 @@ def check_encryption(topology: Topology) -> None:
                 )
 
 
-def regions_without_keys(topology: Topology) -> list[str]:
-    """Return the names of the regions whose nodes get no master key."""
-    if topology.encryption is not None:
-        return []
-    return [region.name for region in topology.regions if _own_key_field(region, "") is None]
+def declared_key_digests(topology: Topology) -> dict[str, list[str]]:
+    """Return the digests of the master keys in each region's `settings`.
+
+    A region is omitted if its keys are generated, or are in a file or a Secret of the operator.
+    """
+    digests = {}
+    for region in topology.regions if topology.encryption is None else ():
+        keys = [
+            key
+            for _, section, name, value in settings_in(region, "")
+            if section == ENCRYPTION and name in _INLINE_KEY_SETTINGS
+            for key in (value if isinstance(value, list | tuple) else [value])
+        ]
+        if keys or _own_key_field(region, "") is None:
+            digests[region.name] = sorted({key_digest(str(key)) for key in keys})
+    return digests
+
+
+def key_digest(key: str) -> str:
+    """Return a name for a master key that may appear in the unencrypted state."""
+    return hashlib.sha256(f"rucket stack key {key.lower()}".encode()).hexdigest()[:16]
 
 
 def _own_key_field(region: Region, path: str) -> str | None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.provider.guards.restore_pause import restoring_region
 
 if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
@@ -30,6 +31,8 @@ def refresh_content(
     region: Connection, kind: ResourceKind, resource_id: str, recorded: ReadResult
 ) -> ReadResult | None:
     """Read a resource, or return `recorded` if the region as a whole cannot serve the request."""
+    if restoring_region():
+        return recorded  # The state must keep the access keys that the restore will bring back.
     # Without a quorum, each request would wait and retry for a minute before it failed.
     problem = _NOT_READY if region.other_endpoints and _is_unready(region) else None
     if problem is None:

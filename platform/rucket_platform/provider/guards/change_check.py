@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 
-class _RecordKind:
+class RecordKind:
     """A resource that exists only in the stack's state."""
 
     secrets: frozenset[str] = frozenset()
@@ -56,11 +56,11 @@ class _RecordKind:
         return dict(inputs)
 
 
-class ChangeCheckKind(_RecordKind):
+class ChangeCheckKind(RecordKind):
     """`rucket:platform:ChangeCheck`. Each element of `layouts` is a `RegionLayout`."""
 
     token = "rucket:platform:ChangeCheck"
-    inputs: Mapping[str, bool] = {"layouts": True, "owner": False, "regions_without_keys": False}
+    inputs: Mapping[str, bool] = {"layouts": True, "owner": False, "declared_keys": False}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Always report no change. The engine still records the new inputs."""
@@ -71,7 +71,7 @@ class ChangeCheckKind(_RecordKind):
         """Do nothing, because the resource exists only in the state."""
 
 
-class RemovalGuardKind(_RecordKind):
+class RemovalGuardKind(RecordKind):
     """The `rucket:platform:RemovalGuard` resource, which records the deployment's region names."""
 
     token = "rucket:platform:RemovalGuard"

@@ -26,11 +26,13 @@ from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.site_files import (
+    MASTER_KEYS,
     FoundMasterKeys,
     MasterKey,
     configured_master_keys,
+    parse_key_file,
 )
-from rucket_platform.topology.encryption import ENCRYPTION
+from rucket_platform.topology.encryption import ENCRYPTION, key_digest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -123,21 +125,37 @@ class MasterKeysKind:
 
 
 def require_encryption_field(inputs: Properties) -> None:
-    """Refuse to run a region without keys if its data may need the generated keys.
+    """Refuse to run a region without a generated key that its data or its backups may need.
 
     Args:
         inputs: The inputs of a `ChangeCheck`.
     """
-    keyless = inputs.get("regions_without_keys") or ()
-    sites = all_sites(region for region in layouts_of(inputs) if region.name in keyless)
-    for site, found in _read_all(sites).items():
-        if not isinstance(found, SubstrateError) and found["saved"] and site.inspect()["has_data"]:
-            version = found["saved"][0]["version"]
+    digests = inputs.get("declared_keys") or {}
+    declared = {
+        site: digests[region.name]
+        for region in layouts_of(inputs)
+        if region.name in digests
+        for site in all_sites([region])
+    }
+    for site, found in _read_all(list(declared)).items():
+        saved = [] if isinstance(found, SubstrateError) else found["saved"]
+        lacks_key = any(key_digest(key["master_key"]) not in declared[site] for key in saved)
+        if lacks_key and site.inspect()["has_data"]:
+            advice = f"Add `encryption: {{key_version: {max(saved[0]['version'], 1)}}}`."
+            if declared[site]:
+                advice = (
+                    f"Add all keys from a node's {MASTER_KEYS} to `previous_keys`. If no object "
+                    "and no backup needs those keys, delete that file on every node instead."
+                )
             raise ResourceRefused(
                 f"The stack has no `encryption` field, but the data in the {site.title} may need "
-                f"the master key that the stack generated. Add `encryption: {{key_version: "
-                f"{version}}}`. Nothing was changed."
+                f"the master key that the stack generated. {advice} Nothing was changed."
             )
+
+
+def deployed_keys(state: Properties) -> list[MasterKey]:
+    """Return the keys of a `MasterKeys` resource, including newer keys at its reachable sites."""
+    return _known(state, _read_all(_sites(state)))
 
 
 def _needs_new_key(keys: list[MasterKey], inputs: Properties) -> bool:
@@ -180,7 +198,7 @@ def _imported() -> list[str]:
         sections = [one["settings"].get(ENCRYPTION) for one in json.loads(text)["regions"].values()]
         keys = [key for section in sections for key in configured_master_keys(section)]
     except (ValueError, KeyError, TypeError, AttributeError):
-        keys = [word for line in text.splitlines() for word in line.partition("#")[0].split()]
+        keys = parse_key_file(text)
     if not keys or not all(map(_KEY.fullmatch, keys)):
         raise ResourceRefused(
             f"cannot import master keys from {name}. Set {IMPORT_KEYS} to a file from `rucketctl "

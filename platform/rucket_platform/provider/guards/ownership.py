@@ -28,6 +28,7 @@ from rucket_platform.errors import (
 from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.invocation import command
 from rucket_platform.provider.guards.identity import state_id
+from rucket_platform.provider.guards.restore_pause import RESTORE_REGION
 from rucket_platform.provider.guards.sites import (
     HostSite,
     KubernetesSite,
@@ -278,7 +279,8 @@ def _require_data(old: Placement | None, new: Placement, found: Finding) -> None
             f"The data of region {new.region.name} has vanished. The {new.site.title} has no "
             "data, and no other node of the region reports any. Mount the missing disks or "
             "restore a backup, and run `up` again. To recreate the region without its data, run "
-            f"`up` with {LOST_REGIONS}={new.region.name} in the environment."
+            f"`up` with {LOST_REGIONS}={new.region.name} in the environment. To restore a "
+            f"scheduled backup into the new nodes, also set {RESTORE_REGION}={new.region.name}."
         )
 
 

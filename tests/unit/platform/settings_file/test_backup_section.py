@@ -1,6 +1,8 @@
+import pulumi
 import pytest
 
 from rucket.config.backup import BackupSettings
+from rucket_platform.components.restores import check_restore
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.backup_section import backup_settings
 from rucket_platform.settings_file.stack_config import read_topology
@@ -9,6 +11,7 @@ from rucket_platform.topology.backups import destinations_first, with_backups
 KEY = {"access_key_id": "backup", "secret_access_key": "backup-secret"}
 OUTSIDE = {"url": "https://s3.example.com", "bucket": "backups", "credentials": KEY}
 TO_US = {"region": "us"}
+EXPIRY = {"Expiration": {"Days": 30}}
 
 
 def stack(eu, us=None, **fields):
@@ -21,6 +24,39 @@ def stack(eu, us=None, **fields):
         for name, port, backup in (("eu", 9000, eu), ("us", 9010, us))
     ]
     return {"regions": regions, **fields}
+
+
+def with_rule(rule):
+    declared, lifecycle = stack(TO_US), {"Rules": [{"ID": "rule", "Status": "Enabled", **rule}]}
+    declared["regions"][1]["buckets"] = [{"name": "rucket-backup-eu", "lifecycle": lifecycle}]
+    return declared
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        EXPIRY | {"Filter": {"Prefix": "europe/"}},
+        EXPIRY | {"Filter": {"Tag": {"Key": "temporary", "Value": "yes"}}},
+        EXPIRY | {"Status": "Disabled"},
+        {"Expiration": {"ExpiredObjectDeleteMarker": True}},
+        {"NoncurrentVersionExpiration": {"NoncurrentDays": 30}},
+    ],
+)
+def test_the_bucket_may_have_a_lifecycle_rule_that_spares_the_backups(rule):
+    (bucket,) = with_backups(read_topology(with_rule(rule))).regions[1].buckets
+
+    assert "lifecycle" in bucket.settings
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "message"),
+    [("europe", {}, "Choose from: eu, us"), ("eu", {"replicate": True}, "from the other regions")],
+)
+def test_an_impossible_restore_is_refused(monkeypatch, name, fields, message):
+    monkeypatch.setenv("RUCKET_RESTORE_REGION", name)
+
+    with pytest.raises(pulumi.RunError, match=message):
+        check_restore(read_topology(stack(OUTSIDE, **fields)))
 
 
 def test_the_destination_comes_first_and_gets_a_retained_bucket_and_a_restricted_user():
@@ -60,6 +96,10 @@ def test_the_server_accepts_the_settings_of_an_outside_bucket():
         (stack(TO_US | {"bucket": "A"}), "not a valid bucket name"),
         (stack(OUTSIDE | {"url": "https://me:secret@example.com"}), "without a path or a password"),
         (stack(OUTSIDE, OUTSIDE | {"prefix": "eu"}), "region eu uses this prefix"),
+        (stack(OUTSIDE, OUTSIDE | {"prefix": "eu/blobs"}), "overlaps"),
+        (stack(OUTSIDE, OUTSIDE | {"prefix": "eu", "url": OUTSIDE["url"] + "/"}), "this prefix"),
+        (with_rule(EXPIRY), "expires current objects"),
+        (with_rule(EXPIRY | {"Filter": {"Prefix": "eu/blobs"}}), "expires current objects"),
         (stack(TO_US, settings={"backup": {"keep": 2}}), "controlled by the region's `backup`"),
         (stack(None, encryption={"key_version": 0}), "1 or more"),
         (

@@ -6,9 +6,15 @@ import stat
 import pytest
 
 from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
-from rucket_platform.provider.guards.master_keys import IMPORT_KEYS, MasterKeysKind
+from rucket_platform.provider.guards.master_keys import (
+    IMPORT_KEYS,
+    MasterKeysKind,
+    require_encryption_field,
+)
 from rucket_platform.provider.guards.sites import LocalSite
 from rucket_platform.provider.properties import UNKNOWN
+from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.topology.encryption import declared_key_digests
 
 KIND, NODES, OWN_KEY = MasterKeysKind(), ("a", "b", "c"), "5e" * 32
 
@@ -70,6 +76,32 @@ def test_a_key_in_the_settings_of_a_node_is_adopted(tmp_path):
     (tmp_path / "b/rucket.toml").write_text(f'[storage.encryption]\nmaster_key = "{OWN_KEY}"')
 
     assert keys_of(up({}, declared(tmp_path)))[1:] == [OWN_KEY]
+
+
+def test_a_key_in_the_key_file_of_a_node_is_adopted(tmp_path):
+    (tmp_path / "b").mkdir()
+    (tmp_path / "own").write_text(f"{OWN_KEY} # active\r\n", encoding="utf-8-sig")
+    (tmp_path / "b/rucket.toml").write_text(f'[storage.encryption]\nkey_file = "{tmp_path}/own"')
+
+    assert keys_of(up({}, declared(tmp_path)))[1:] == [OWN_KEY]
+
+
+def test_own_keys_replace_the_field_only_if_they_include_every_generated_key(tmp_path, monkeypatch):
+    monkeypatch.setattr(LocalSite, "inspect", lambda _: {"has_data": True})
+    new, old = keys_of(up(up({}, declared(tmp_path)), declared(tmp_path, 2)))
+
+    def check(**keys):
+        region = {"name": "eu", "nodes": [{"name": "a", "port": 9000, "metrics_port": 9001}]}
+        topology = read_topology({"regions": [region], "settings": {"storage.encryption": keys}})
+        digests = declared_key_digests(topology)
+        require_encryption_field(declared(tmp_path) | {"declared_keys": digests})
+
+    check(master_key=OWN_KEY, previous_keys=[new.upper(), old])
+    for key in (OWN_KEY, new):
+        with pytest.raises(ResourceRefused, match="previous_keys"):
+            check(master_key=key)
+    with pytest.raises(ResourceRefused, match="key_version: 2"):
+        check()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

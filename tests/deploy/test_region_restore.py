@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.deploy.project import STACK, region, s3_client
+from tests.deploy.project import STACK, region, region_of_three, s3_client
 from tests.support.clients import client_of, code_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
@@ -68,6 +68,33 @@ def test_a_restored_region_keeps_its_users_and_resumes_its_copies_and_backups(pr
     project.run("backup")
     for client in (eu, us):
         assert len(client.list_object_versions(Bucket="photos")["Versions"]) == 3
+
+
+@pytest.mark.long
+def test_a_cluster_is_restored_next_to_a_surviving_region_without_the_state(project):
+    backup = {"region": "us"}
+    us = region("us", buckets=[{"name": "photos", "copies": {"regions": ["eu"]}}])
+    regions = [region_of_three("eu", backup=backup), us]
+    topology = {"regions": regions, "encryption": {"all_objects": True}, "start_timeout_s": 180}
+    project.declare(topology)
+    project.run("up")
+    project.s3("eu").put_object(Bucket="photos", Key="before", Body=BODY)
+    project.run("backup")
+    for number in (1, 2, 3):
+        project.kill_node("eu", f"eu-{number}")
+    shutil.rmtree(project.state / STACK / "eu")
+    shutil.rmtree(project.state / "pulumi")
+    adopting = {"RUCKET_ADOPT_REGIONS": "us"}
+
+    restore(project, RESTORING | adopting)
+    backup["prefix"] = "eu-2"
+    project.declare(topology)
+    project.run("up", extra=adopting)
+
+    outputs = project.regions()
+    s3_client(outputs["us"]).put_object(Bucket="photos", Key="after", Body=BODY)
+    assert [read(s3_client(outputs["eu"]), key) for key in ("before", "after")] == [BODY] * 2
+    project.run("backup")
 
 
 def test_the_saved_file_and_an_outside_backup_restore_an_erased_stack(project, tmp_path_factory):

@@ -1,12 +1,13 @@
 """`rucketctl backup` reports success only for a new, complete backup."""
 
 from contextlib import ExitStack
+from itertools import count
 
 import pytest
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from rucket_platform.errors import StackError
+from rucket_platform.errors import ServerUnreachable, StackError
 from rucket_platform.stacks.backups import back_up
 from tests.support.clients import client_of
 from tests.support.cluster import Cluster
@@ -43,6 +44,23 @@ def test_a_failed_or_paused_backup_is_an_error_whatever_the_previous_result_was(
         run_rucket("admin", "job", "pause", "backup", "-c", str(eu.config_path))
         with pytest.raises(StackError, match="the backup job is paused"):
             run_backup(eu)
+
+
+def test_a_missed_status_request_does_not_fail_the_backup(tmp_path, monkeypatch):
+    jobs, calls = AdminClient.jobs, count()
+
+    def lose_every_second_request(admin):
+        if next(calls) % 2:
+            raise ServerUnreachable("the request timed out")
+        return jobs(admin)
+
+    with RucketProcess(tmp_path / "eu", {"backup": {"target": str(tmp_path / "target")}}) as eu:
+        run_backup(eu)
+        before = set(tmp_path.glob("target/backups/*"))
+        monkeypatch.setattr(AdminClient, "jobs", lose_every_second_request)
+        run_backup(eu)
+
+    assert set(tmp_path.glob("target/backups/*")) > before
 
 
 def test_backups_and_rehearsals_use_a_fallback_url_when_the_first_node_dies(tmp_path):

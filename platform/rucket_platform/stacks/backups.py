@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.errors import StackError
+from rucket_platform.errors import ServerUnreachable, StackError
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
@@ -55,10 +56,19 @@ class _Job:
         return bool(instances)
 
     def status(self) -> dict[str, Any]:
-        status = self._instances().get(self._node)
-        if status is None:
+        instances: dict[str, dict[str, Any]] = {}
+
+        def is_reported() -> bool:
+            # A backup can take hours, and a busy leader can miss a request in that time.
+            with suppress(ServerUnreachable):
+                instances.update(self._instances())
+            return bool(instances)
+
+        if not poll(is_reported, timeout_s=_START_TIMEOUT_S, pause_s_max=_POLL_PAUSE_S_MAX):
+            raise self.error(f"the state of node {self._node} cannot be read")
+        if self._node not in instances:
             raise self.error(f"node {self._node} is no longer the leader")
-        return status
+        return instances[self._node]
 
     def when_idle(self) -> dict[str, Any]:
         status: dict[str, Any] = {}

@@ -37,6 +37,7 @@ from tests.support.regions import NAMES, Regions
 from tests.support.rehearsal import rehearse, save_secrets
 from tests.support.server import ALICE, ROOT, RucketProcess
 from tests.support.stub_server import StubHandler, StubServer, server_tls
+from tests.support.transcripts import Procedure
 from tests.support.vault_server import vault_server
 
 _ENCRYPTION = {"master_key": "1a" * 32, "kms_keys": ["named:" + "2b" * 32]}
@@ -310,17 +311,20 @@ def _back_up_connected_region(directory, hook, replica):
 
 @pytest.mark.slow
 def test_the_scratch_server_only_reads_the_backup_and_runs_no_rules(tmp_path, monkeypatch):
-    with Receiver() as hook, Receiver() as replica:
-        connections = _back_up_connected_region(tmp_path, hook, replica)
-    ports = [int(each.rpartition(":")[2]) for each in connections["geo"]["regions"]]
-    (tmp_path / "sitecustomize.py").write_text(_AUDIT)
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    monkeypatch.setenv("HTTPS_PROXY", hook.url)
     with ExitStack() as stack:
-        listeners = [
-            stack.enter_context(socket.create_server(("127.0.0.1", port)))
-            for port in (*ports, hook.server_port, replica.server_port)
-        ]
+        with Receiver() as hook, Receiver() as replica:
+            connections = _back_up_connected_region(tmp_path, hook, replica)
+            listeners = [stack.enter_context(each.socket.dup()) for each in (hook, replica)]
+        while pending := select.select(listeners, [], [], 0)[0]:  # The live regions opened these.
+            pending[0].accept()[0].close()
+        # The peer moves, because another process may already have taken its old port.
+        listeners.append(stack.enter_context(socket.create_server(("127.0.0.1", 0))))
+        places = connections["geo"]["regions"]
+        places[1] = f"{NAMES[1]}=127.0.0.1:{listeners[-1].getsockname()[1]}"
+        (tmp_path / "sitecustomize.py").write_text(_AUDIT)
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+        monkeypatch.setenv("RUCKET__GEO__REGIONS", json.dumps(places))
+        monkeypatch.setenv("HTTPS_PROXY", hook.url)
         endpoint = stack.enter_context(_BackupEndpoint(tmp_path / "target"))
         settings = endpoint.settings | connections
 
@@ -456,3 +460,15 @@ def test_the_loser_of_a_conflict_is_read_back_unless_its_key_has_changed(tmp_pat
 
     assert (report["status"], report["versions"]["verified_count"]) == ("incomplete", 3)
     assert list(report["versions"]["not_checked"].values()) == [2]
+
+
+@pytest.mark.slow
+def test_the_manual_shows_the_real_report(tmp_path, target, saved, monkeypatch):
+    *_, scratch = save_secrets(tmp_path, saved)
+    monkeypatch.setenv("TMPDIR", scratch)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    examples = {"/mnt/backup": target, "/var/tmp": scratch}
+    durations = r"\d+\.\d s|\d+:\d\d:\d\d"
+
+    with Procedure("backup.md#rehearsing-a-restore", examples) as procedure:
+        procedure.run("rucketctl rehearse", RucketProcess(tmp_path), varying=durations)

@@ -290,6 +290,7 @@ def test_settings_that_pages_name_exist() -> None:
 def test_metrics_that_pages_name_exist() -> None:
     """`a_{b,c}_d` stands for two metrics, `a{b,c}` for one with two labels."""
     source = "".join(_tracked("rucket/observe/*.py").values())
+    source += (_ROOT / "platform/rucket_platform/watch/metrics.py").read_text()
     # The pytest fixtures and the database's tables have the same prefix as the metrics.
     source += (_ROOT / "platform/rucket_platform/fixtures/plugin.py").read_text()
     source += (_ROOT / "rucket/database/postgres/statements.py").read_text()

@@ -61,7 +61,10 @@ def test_a_restored_region_keeps_its_users_and_resumes_its_copies_and_backups(pr
     project.declare(topology)
     project.run("up")
     settings = project.node_directory("us", "us-1") / "rucket.toml"
-    run_rucket("admin", "replication", "retry", "photos", "--all", "-c", str(settings))
+    examples = {"rucket ": ".venv/bin/rucket ", "BUCKET": f"photos -c {settings}"}
+    terminal = project.terminal(examples=examples)
+    terminal.type("rucket admin replication retry BUCKET --all")
+    assert "eu-photos" in terminal.type("rucket admin replication status BUCKET").out
 
     eu.put_object(Bucket="photos", Key="after", Body=BODY)
     assert read(eu, "before") == read(eu, "since") == read(us, "after") == BODY

@@ -44,6 +44,8 @@ def secret_setting(values: Mapping[str, Any], region: str, section: str, key: st
             case {"metadata": {"name": name}, "data": {"secret": encoded}}:
                 if name == _secret_name(region, section, key):
                     return base64.b64decode(encoded).decode()
+            case _:
+                pass  # The operator's own objects can have any shape.
     return None
 
 

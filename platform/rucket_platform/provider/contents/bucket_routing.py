@@ -133,7 +133,7 @@ class BucketRoutingKind:
             configure(buckets, AdminClient(connection), bucket, changes)
 
     def _await_peers(self, inputs: Properties, expected: Callable[[], Properties]) -> None:
-        bucket, problems = inputs["bucket"], {}
+        bucket, problems = inputs["bucket"], dict[str, str]()
         peers = [Connection(**peer) for peer in inputs.get("peers") or ()]
 
         def is_confirmed() -> bool:

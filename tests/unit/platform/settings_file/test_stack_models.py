@@ -26,12 +26,12 @@ EXAMPLES = sorted((stack_file_page.ROOT / "infra").rglob("Pulumi.*.yaml"))
 
 
 def without_new_fields(value, released):
-    """Drop the fields that the release lacked, provided that they are empty."""
+    """Drop the fields that the release lacked, provided that they are empty or have no effect."""
     if isinstance(value, dict):
         return {
             key: without_new_fields(item, released.get(key))
             for key, item in value.items()
-            if key in released or item
+            if key in released or (value["canary"] if key == "canary_port" else item)
         }
     if isinstance(value, list | tuple):
         return [without_new_fields(*pair) for pair in zip(value, released, strict=True)]

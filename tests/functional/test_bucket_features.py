@@ -1,6 +1,7 @@
 """Attributes of new objects, the switch for bucket tags, namespaces and annotations."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
@@ -82,6 +83,20 @@ def test_policies_see_a_buckets_tags_unless_the_switch_is_off(s3, stranger_s3, b
     assert state() == ("Disabled", "ok", "AccessDenied")
     s3.put_bucket_abac(Bucket=bucket, AbacStatus={"Status": "Enabled"})
     assert state() == ("Enabled", "BadRequest", "ok")
+
+
+def test_concurrent_changes_of_the_tags_and_the_switch_are_both_kept(s3, bucket):
+    with ThreadPoolExecutor(2) as pool:
+        for number in range(10):
+            name = f"{bucket}-{number}"
+            s3.create_bucket(Bucket=name)
+            tagged = pool.submit(s3.put_bucket_tagging, Bucket=name, Tagging=_TAGS)
+            s3.put_bucket_abac(Bucket=name, AbacStatus={"Status": "Disabled"})
+            tagged.result()
+
+            assert s3.get_bucket_abac(Bucket=name)["AbacStatus"] == {"Status": "Disabled"}
+            assert s3.get_bucket_tagging(Bucket=name)["TagSet"] == _TAGS["TagSet"]
+            s3.delete_bucket(Bucket=name)
 
 
 def test_an_account_regional_name_is_reserved_for_its_account(s3, stranger_s3, target):

@@ -19,6 +19,7 @@ import msgspec
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.records import UNDECODABLE, BucketInfo
 
+ABAC = "abac"
 ACL = "acl"
 CORS = "cors"
 LIFECYCLE = "lifecycle"
@@ -103,28 +104,21 @@ class Tagging(Configuration, frozen=True):
     tag_set: TagSet = TagSet()
 
 
-class BucketTagging(Tagging, frozen=True):
-    """A bucket's tags as they are stored, with the switch that decides whether policies see them.
-
-    Both are one document, so that regions order a change of the switch like a change of the tags.
-
-    Attributes:
-        abac: The status that PutBucketAbac has set. Without a status, policies see the tags, as
-            they did before the switch existed.
-    """
-
-    abac: Literal["", "Enabled", "Disabled"] = ""
-
-
 class AbacStatus(Configuration, frozen=True):
     """Whether attribute-based access control lets policies see a bucket's tags."""
 
     status: Literal["Enabled", "Disabled"]
 
 
-def bucket_tagging(bucket: BucketInfo) -> BucketTagging:
-    """Returns a bucket's tags and its switch for attribute-based access control."""
-    return find_configuration(bucket, TAGGING, BucketTagging) or BucketTagging()
+def bucket_tagging(bucket: BucketInfo) -> Tagging:
+    """Returns a bucket's tags."""
+    return find_configuration(bucket, TAGGING, Tagging) or Tagging()
+
+
+def abac_status(bucket: BucketInfo) -> Literal["", "Enabled", "Disabled"]:
+    """Returns the status that PutBucketAbac has set. Without a status, policies see the tags."""
+    found = find_configuration(bucket, ABAC, AbacStatus)
+    return "" if found is None else found.status
 
 
 class CorsRule(Configuration, frozen=True):

@@ -43,6 +43,7 @@ from rucket.model.buckets.configurations import (
     PUBLIC_ACCESS_BLOCK,
     OwnershipControls,
     PublicAccessBlock,
+    abac_status,
     bucket_tagging,
     find_configuration,
 )
@@ -335,8 +336,8 @@ class _ResourceContext(msgspec.Struct):
         elif name in _RESOURCE_ACCOUNT:
             value = self._owner_account()
         elif name.startswith(BUCKET_TAGS):
-            tagging = bucket_tagging(self.bucket)
-            tags = () if tagging.abac == "Disabled" else tagging.tag_set.tag
+            is_hidden = abac_status(self.bucket) == "Disabled"
+            tags = () if is_hidden else bucket_tagging(self.bucket).tag_set.tag
             wanted = name.partition("/")[2]
             return [tag.value for tag in tags if tag.key.lower() == wanted] or None
         else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -13,10 +13,9 @@ from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
     OWNERSHIP,
     TAGGING,
-    BucketTagging,
     Tag,
+    Tagging,
     TagSet,
-    bucket_tagging,
     encode_configuration,
 )
 from rucket.model.errors import (
@@ -57,7 +56,6 @@ from rucket.state.versions.object_versions import VERSIONING_ENABLED
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from rucket.model.buckets.configurations import Tagging
     from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
@@ -277,25 +275,17 @@ async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name
         await put_configuration(context, bucket, name, None)
 
 
-async def change_tagging(
-    context: ServiceContext,
-    bucket: BucketInfo,
-    *,
-    tags: tuple[Tag, ...] | None = None,
-    abac: Literal["", "Enabled", "Disabled"] = "",
-) -> None:
-    """Changes a bucket's tags or its attribute-based access control, and keeps the other.
+async def put_tags(context: ServiceContext, bucket: BucketInfo, tags: tuple[Tag, ...]) -> None:
+    """Replaces a bucket's tags.
 
     Raises:
         NoSuchBucket, InvalidBucketState: See `put_configuration`.
     """
-    current = bucket_tagging(bucket)
-    tag_set = current.tag_set if tags is None else TagSet(tag=tags)
-    changed = BucketTagging(tag_set=tag_set, abac=abac or current.abac)
-    if changed == BucketTagging():
-        await delete_configuration(context, bucket, TAGGING)
+    if tags:
+        document = encode_configuration(Tagging(tag_set=TagSet(tag=tags)))
+        await put_configuration(context, bucket, TAGGING, document)
     else:
-        await put_configuration(context, bucket, TAGGING, encode_configuration(changed))
+        await delete_configuration(context, bucket, TAGGING)
 
 
 async def put_versioning(context: ServiceContext, bucket: BucketInfo, versioning: str) -> None:

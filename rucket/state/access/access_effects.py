@@ -101,6 +101,7 @@ DOCUMENT_EFFECTS: Final = {
     documents.PUBLIC_ACCESS_BLOCK: AccessEffect.LIMIT,
     documents.OWNERSHIP: AccessEffect.CONDITION,
     documents.TAGGING: AccessEffect.CONDITION,
+    documents.ABAC: AccessEffect.CONDITION,
     documents.LIFECYCLE: AccessEffect.EXPIRY,
     **dict.fromkeys(
         (

@@ -7,7 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.buckets.configurations import AbacStatus, Tagging, bucket_tagging
+from rucket.model.buckets.configurations import (
+    ABAC,
+    AbacStatus,
+    Tagging,
+    abac_status,
+    bucket_tagging,
+    encode_configuration,
+)
 from rucket.model.errors import BadRequest, NoSuchTagSet
 from rucket.service.s3 import buckets
 from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
@@ -45,19 +52,19 @@ async def put_bucket_tagging(request: S3Request, context: ServiceContext) -> S3R
     check_tags(tags, BUCKET_TAGS_MAX)
     # The switch may have changed while the body arrived.
     bucket = _without_abac(bucket_of(context, request, "PutBucketTagging"))
-    await buckets.change_tagging(context, bucket, tags=tags)
+    await buckets.put_tags(context, bucket, tags)
     return S3Response() if context.settings.uses_minio_tagging_status else S3Response(_NO_CONTENT)
 
 
 async def delete_bucket_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes the bucket's tags."""
     bucket = _without_abac(bucket_of(context, request, "DeleteBucketTagging"))
-    await buckets.change_tagging(context, bucket, tags=())
+    await buckets.put_tags(context, bucket, ())
     return S3Response(_NO_CONTENT)
 
 
 def _without_abac(bucket: BucketInfo) -> BucketInfo:
-    if bucket_tagging(bucket).abac == "Enabled":
+    if abac_status(bucket) == "Enabled":
         raise BadRequest(
             "This bucket has attribute-based access control (ABAC) enabled. Change its tags with "
             "TagResource and UntagResource."
@@ -67,7 +74,7 @@ def _without_abac(bucket: BucketInfo) -> BucketInfo:
 
 async def get_bucket_abac(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns whether policies see the bucket's tags."""
-    status = bucket_tagging(bucket_of(context, request, "GetBucketAbac")).abac or "Enabled"
+    status = abac_status(bucket_of(context, request, "GetBucketAbac")) or "Enabled"
     return xml_response(write_configuration(AbacStatus(status=status), _ABAC_ROOT))
 
 
@@ -75,7 +82,7 @@ async def put_bucket_abac(request: S3Request, context: ServiceContext) -> S3Resp
     """Decides whether policies see the bucket's tags."""
     bucket_of(context, request, "PutBucketAbac")
     body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    status = read_configuration(body, _ABAC_ROOT, AbacStatus).status
-    bucket = bucket_of(context, request, "PutBucketAbac")  # The tags may have changed meanwhile.
-    await buckets.change_tagging(context, bucket, abac=status)
+    status = read_configuration(body, _ABAC_ROOT, AbacStatus)
+    bucket = bucket_of(context, request, "PutBucketAbac")  # The policy may have changed meanwhile.
+    await buckets.put_configuration(context, bucket, ABAC, encode_configuration(status))
     return S3Response()

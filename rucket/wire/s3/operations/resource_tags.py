@@ -82,7 +82,7 @@ async def _replace(context: ServiceContext, bucket: BucketInfo, tags: Mapping[st
     tag_list = _as_list(tags)
     check_tags(tag_list, BUCKET_TAGS_MAX)
     if tag_list != bucket_tagging(bucket).tag_set.tag:
-        await buckets.change_tagging(context, bucket, tags=tag_list)
+        await buckets.put_tags(context, bucket, tag_list)
 
 
 def _tags(bucket: BucketInfo) -> dict[str, str]:

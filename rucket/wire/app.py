@@ -60,7 +60,7 @@ from rucket.wire.iam.sts import reject_unsupported_action
 from rucket.wire.immediate_reads import ImmediateReads
 from rucket.wire.minio import api as minio
 from rucket.wire.minio import errors as minio_errors
-from rucket.wire.request_admission import ContendedAdmission, is_iam_request
+from rucket.wire.request_admission import ContendedAdmission, has_large_body, is_iam_request
 from rucket.wire.s3 import s3_control
 from rucket.wire.s3.authentication import authenticate, authenticate_iam_request
 from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
@@ -441,6 +441,8 @@ class S3Application:
         exchange.access_key_id = authenticated.access_key_id
         if exchange.ticket is not None:
             self._queue.identify(exchange.ticket, authenticated.requester.share_name)
+            if method == "PUT" and has_large_body(headers):
+                await self._queue.await_upload_turn(exchange.ticket)
         if authenticated.access_key_id:
             exchange.requester_id = authenticated.requester.logged_name
         if signed.raw_query:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError, S3Error, SlowDown
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.overload.administrators import is_administrator
+from rucket.service.overload.large_uploads import LARGE_BYTES_MIN
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.headers import parse_number
 from rucket.wire.iam import api as iam
@@ -23,6 +24,8 @@ from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signature import ALGORITHM
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.policy.requester import Requester
     from rucket.service.context import GatewayContext
     from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
@@ -122,6 +125,12 @@ async def _read_form(exchange: Exchange) -> bytes | None:
     if size_bytes is None or size_bytes > _EARLY_FORM_BYTES_MAX:
         return None
     return await exchange.incoming.peek_all()
+
+
+def has_large_body(headers: Mapping[str, str]) -> bool:
+    """Returns whether a request announces a body that counts as a large upload."""
+    name = "content-length" if "content-length" in headers else "x-amz-decoded-content-length"
+    return name in headers and (parse_number(headers[name]) or 0) >= LARGE_BYTES_MIN
 
 
 def is_iam_request(exchange: Exchange) -> bool:

@@ -10,6 +10,7 @@ A layout is NODESxDISKS. Each node gets the limits, and 0 cores means no limit. 
 import argparse
 import os
 import signal
+import statistics
 import sys
 import tempfile
 import time
@@ -84,7 +85,7 @@ def _transfer(servers, options):
     body = os.urandom(int(options.size_mib * _MIB))
     wait_until(lambda: clients[0].create_bucket(Bucket="files"), retry_on=_FAILURES)
 
-    retried = Counter()
+    retried, finished_s = Counter(), []
 
     def note_failure(response, caught_exception, **_):
         if caught_exception or "Error" in response[1]:
@@ -105,6 +106,7 @@ def _transfer(servers, options):
                 assert client.get_object(**name)["Body"].read() == body
         except _FAILURES as error:
             return str(error)[-100:]
+        finished_s.append(time.perf_counter() - started_s)
         return "ok"
 
     pids = {each.pid for server in servers for each in server.processes()}
@@ -119,6 +121,7 @@ def _transfer(servers, options):
     print(
         f"{dict(outcomes)} in {time.perf_counter() - started_s:.0f} s, with "
         f"{_cpu_s(servers) - before_s:.1f} CPU seconds. {ended_count} processes ended."
+        f" Median: {statistics.median(finished_s or [0]):.0f} s."
         + f" Peak: {peak_bytes // _MIB} MiB." * bool(peak_bytes)
         + f" Failed attempts: {dict(retried)}" * bool(retried)
     )

@@ -7,6 +7,8 @@ A request needs two things to start:
 - A **seat** within the adaptive `SeatLimit`, which it normally keeps for `SEAT_S`. A request that
   gets no seat waits in its user's queue. A free seat goes to the user with the fewest seats.
 
+A large upload also needs a **turn** (`LargeUploads`) before its body is read.
+
 Each queue is served in order until its oldest request has waited for `WAIT_S_MAX`. The queue then
 **sheds**: it stays short, refuses further requests at once, and serves the newest request first.
 Nothing is shed while few requests wait, because a starved or paused process is not overloaded.
@@ -27,7 +29,16 @@ import msgspec
 
 from rucket.model.algorithms.fair_shares import FairShares
 from rucket.model.errors import SlowDown
-from rucket.service.overload.seat_limit import CALM, CONTENDED, FLOODED, SHEDDING, Pace, SeatLimit
+from rucket.service.overload.large_uploads import LargeUploads
+from rucket.service.overload.seat_limit import (
+    CALM,
+    CONTENDED,
+    FLOODED,
+    LARGE,
+    SHEDDING,
+    Pace,
+    SeatLimit,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -81,6 +92,7 @@ class Ticket(msgspec.Struct, eq=False, gc=False):
 
     started_s: float
     user: str | None = None
+    is_large: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -112,6 +124,7 @@ class AdmissionQueue:
         self._slots = FairShares(in_flight_max, _SPARE_SLOTS_MIN)
         self._unidentified_count = 0
         self._limit = SeatLimit()
+        self._large = LargeUploads(tasks)
         self._seats_max = math.inf if is_cpu_bound is None else self._limit.seats
         self._seated: dict[Ticket, None] = {}  # Oldest first.
         self._seated_count = 0
@@ -214,8 +227,19 @@ class AdmissionQueue:
             raise SlowDown
         return ticket
 
+    async def await_upload_turn(self, ticket: Ticket) -> None:
+        """Waits until the body of a large upload may be read. Call `identify` first."""
+        if self._is_cpu_bound is None or ticket.is_large:
+            return
+        now_s, ticket.is_large = self._clock.monotonic_s(), True
+        if not self._is_ticking:
+            self._start_ticking(now_s)
+        await self._large.enter(ticket, ticket.user, now_s)
+
     def leave(self, ticket: Ticket) -> None:
-        """Frees the slot and the seat of a request."""
+        """Frees the slot, the seat and the turn of a request."""
+        if ticket.is_large:
+            self._large.leave(ticket, self._clock.monotonic_s())
         self._completed_count += 1
         if (user := ticket.user) is None:
             self._unidentified_count -= 1
@@ -357,7 +381,7 @@ class AdmissionQueue:
             now_s = self._clock.monotonic_s()
             is_idle = not (self._completed_count or self._seated_count or self._waiting_count)
             self._tick(now_s, now_s - last_s)
-            if is_idle and not self._shedding_until_s:
+            if is_idle and not (self._shedding_until_s or self._large.demand):
                 self._is_ticking, self._late_s = False, -math.inf
                 return
             last_s, self._late_s = now_s, now_s + TICK_S + _LATE_S
@@ -369,7 +393,11 @@ class AdmissionQueue:
             self._unseat(oldest)
         pace, demand = self._pace(now_s), self._seated_count + self._waiting_count
         # Measuring has a cost, and makes no difference while the demand is below the lowest limit.
-        is_cpu_bound = demand > pace.seats_min and (now_s > self._late_s or self._is_cpu_bound())
+        is_contended = demand > pace.seats_min
+        needs_measurement = is_contended or self._large.demand > LARGE.seats_min
+        lacks_cpu = needs_measurement and (now_s > self._late_s or self._is_cpu_bound())
+        self._large.tick(now_s, elapsed_s, is_cpu_bound=lacks_cpu)
+        is_cpu_bound = is_contended and lacks_cpu
         completed_count, self._completed_count = self._completed_count, 0
         completed_per_s = completed_count / elapsed_s
         self._limit.adjust(pace, completed_per_s, demand, is_cpu_bound=is_cpu_bound)

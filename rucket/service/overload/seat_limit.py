@@ -38,6 +38,9 @@ SHEDDING: Final = Pace(0.25, 16, 1.2)
 CONTENDED: Final = Pace(0.01, 2)
 """Heavy load from several users. A light user's request competes with all the started work."""
 
+LARGE: Final = Pace(0.25, 4)
+"""Large uploads, of which a few keep the CPU busy."""
+
 _SHRINK_FACTOR: Final = 0.7
 _RATE_WEIGHT: Final = 0.3
 
@@ -49,8 +52,8 @@ class SeatLimit:
         seats: The current limit.
     """
 
-    def __init__(self) -> None:
-        self.seats = CALM.seats_min
+    def __init__(self, pace: Pace = CALM) -> None:
+        self.seats = pace.seats_min
         self._completed_per_s = 0.0
 
     def adjust(

@@ -24,12 +24,15 @@ class Gateway:
         self.now_s = clock.monotonic_s
         self.queue = AdmissionQueue(self.tasks, clock, 512, self.is_cpu_bound)
         self.served_s, self.shed_s = defaultdict(list), defaultdict(list)
+        self.waited_s = defaultdict(list)
         self.cpu_free_s, self.is_starved = 0.0, False
 
     def is_cpu_bound(self):
         return self.is_starved or self.cpu_free_s > self.now_s()
 
-    async def request(self, user, cpu_s=1 / CAPACITY_PER_S, idle_s=0.0, **options):
+    async def request(
+        self, user, cpu_s=1 / CAPACITY_PER_S, idle_s=0.0, *, is_large=False, **options
+    ):
         started_s = self.now_s()
         try:
             ticket = self.queue.try_enter(started_s) or await self.queue.enter(user, **options)
@@ -38,6 +41,9 @@ class Gateway:
             return
         try:
             self.queue.identify(ticket, user)
+            if is_large:
+                await self.queue.await_upload_turn(ticket)
+                self.waited_s[user].append(self.now_s() - started_s)
             for _ in range(STEPS if cpu_s else 0):
                 self.cpu_free_s = max(self.cpu_free_s, self.now_s()) + cpu_s / STEPS
                 await self.tasks.sleep(self.cpu_free_s - self.now_s())
@@ -218,3 +224,43 @@ def test_cancelled_requests_release_everything(gateway):
     gateway.run(gateway.offer("bob", 1e6, 470, cpu_s=0, idle_s=5))
 
     assert len(gateway.served_s["bob"]) == 464
+
+
+def test_large_uploads_on_a_scarce_cpu_finish_one_after_another(gateway):
+    elapsed_s = gateway.run(gateway.offer("ann", 1e6, 32, cpu_s=0.5, is_large=True))
+
+    assert len(gateway.served_s["ann"]) == 32
+    assert elapsed_s < 17
+    assert quantile(gateway.served_s["ann"], 0.25) < 6
+
+
+def test_large_uploads_from_slow_clients_all_start_while_the_cpu_has_spare_time(gateway):
+    gateway.run(gateway.offer("ann", 1e6, 60, cpu_s=0, idle_s=5, is_large=True))
+
+    assert max(gateway.waited_s["ann"]) < 0.5
+
+
+def test_stalled_uploads_delay_only_their_users_uploads_and_for_a_limited_time(gateway):
+    gateway.is_starved = True
+    gateway.run(
+        gateway.offer("ann", 1e6, 30, cpu_s=0, idle_s=30, is_large=True),
+        gateway.offer("ann", 1, 1, delay_s=2),
+        gateway.offer("bob", 1, 1, delay_s=2, is_large=True),
+    )
+
+    assert [round(each) for each in gateway.waited_s["ann"]] == [0] * 4 + [10] * 4 + [20] * 22
+    assert max(gateway.served_s["ann"][0], *gateway.served_s["bob"]) < 0.1
+
+
+def test_cancelled_uploads_give_up_their_turns_and_their_places_in_the_queue(gateway):
+    async def abandon():
+        requests = (gateway.request("ann", 0, 30, is_large=True) for _ in range(12))
+        started = [gateway.tasks.spawn(each, "upload") for each in requests]
+        await gateway.tasks.sleep(1)
+        for task in started:
+            task.cancel()
+
+    gateway.is_starved = True
+    gateway.run(abandon(), gateway.offer("ann", 1e6, 4, delay_s=2, idle_s=1, is_large=True))
+
+    assert max(gateway.served_s["ann"]) < 1.2

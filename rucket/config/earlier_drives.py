@@ -11,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import inspect_disk
 from rucket.datadir.machine_records import RECORD_NAME
+from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.store.blobs.device_preparation import read_registry
@@ -27,8 +28,9 @@ def holds_earlier_store(old: Sequence[str], new: Sequence[str]) -> bool:
         return False
     if not any(map(_holds_store, new_paths)):
         return True
-    if found not in new_paths:  # Both orders have a store, and the server last used this one.
-        return True
+    if found not in new_paths:
+        # Earlier releases opened `found`. Only a start in MinIO's order records a node's name.
+        return not any("://" in each and _has_node_name(_path_of(each)) for each in new)
     directory = DataDirectory(str(found), OsDisk())
     if (record := inspect_disk(found).record) is not None:
         is_cluster = any("://" in each for each in new)
@@ -51,6 +53,13 @@ def other_store(old: Sequence[str], new: Sequence[str]) -> Path | None:
 
 def _path_of(drive: str) -> Path:
     return Path(unquote(urlsplit(drive).path) if "://" in drive else drive).absolute()
+
+
+def _has_node_name(path: Path) -> bool:
+    directory = DataDirectory(str(path), OsDisk())
+    with suppress(OperatingError):
+        return bool(MemberRegistry(directory.disk, directory.members).read_own_name())
+    return False
 
 
 def _holds_store(path: Path) -> bool:

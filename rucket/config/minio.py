@@ -167,11 +167,13 @@ class _Drives:
         directories: this server's directories.
         defaults: the settings of a cluster node. Empty for a single server.
         metrics_port: a port for the metrics, if the usual port may belong to another node.
+        node_id: the stored name, if the configured `cluster.node_id` only selects a changed URL.
     """
 
     directories: Sequence[Path]
     defaults: Sequence[tuple[str, Values]] = ()
     metrics_port: int | None = None
+    node_id: str | None = None
 
 
 def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translation:
@@ -354,7 +356,10 @@ def _drives_of_urls(
             "private.key into the directory that --certs-dir names, or use http. Traffic between "
             "nodes is encrypted in both cases"
         )
-    node = minio_cluster.find_local_node(nodes, bind, given.cluster.node_id)
+    node_id = given.cluster.node_id
+    node = minio_cluster.find_local_node(
+        nodes, bind, node_id, has_own_names=bool(given.cluster.discover)
+    )
     if len(node.drives) > _DIRECTORY_COUNT_MAX:
         raise ConfigurationError(
             f"the URLs name {len(node.drives)} drives on {node.address}, but the limit is "
@@ -364,7 +369,7 @@ def _drives_of_urls(
         return _Drives(node.drives)
     for path in node.drives:
         refuse_minio_data(path)  # Report this first, because no other correction would help.
-    stored = minio_cluster.stored_names(nodes, node)
+    stored = minio_cluster.stored_names(nodes, node, node_id)
     if node in stored:
         warnings.append(
             f"This node's address has changed, and the node keeps its name {stored[node]}. Restart "
@@ -390,6 +395,7 @@ def _drives_of_urls(
         node.drives,
         [("the URLs of the drives", {"cluster": cluster, "metrics": metrics})],
         None if has_one_port else node.spare_port,
+        stored.get(node) if node_id == node.name else None,
     )
 
 
@@ -454,6 +460,11 @@ def _drive_arguments(
         for words in (earlier or list(map(str, expand_directories([]))) or ["data"], value.split())
     )
     if not holds_earlier_store(old, new):
+        if other := other_store(new, old):
+            warnings.append(
+                f"{other} also holds a store, which this server does not open. To open that store "
+                f"instead, remove {name}."
+            )
         return value.split()
     warnings.append(
         f"{name} is ignored, because {old[0]} holds a store that was created without it. MinIO "
@@ -760,7 +771,7 @@ def _load(sources: list[tuple[str, Values]], drives: _Drives) -> Settings:
             *sources,
             ("MinIO's defaults", {"metrics": {"port": drives.metrics_port or port}}),
         ]
-    return load_settings(None, {}, sources, drives.defaults)
+    return load_settings(None, {"cluster": {"node_id": drives.node_id}}, sources, drives.defaults)
 
 
 # --- Buckets

@@ -27,9 +27,10 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.bind_address import PeerAddress, parse_peer_address
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.cluster.host_members import is_local_address, resolve
+from rucket.store.blobs.device_preparation import read_owner
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from rucket.model.encoding.bind_address import BindAddress
 
@@ -129,7 +130,9 @@ def _parse_url(url: str, default_port: int) -> tuple[PeerAddress, Path]:
     return address, Path(path)
 
 
-def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str) -> MinioNode:
+def find_local_node(
+    nodes: Sequence[MinioNode], bind: BindAddress, node_id: str, *, has_own_names: bool = False
+) -> MinioNode:
     """Returns the node that this server is.
 
     As in MinIO, the node has this server's port and a host that resolves to a local address. If
@@ -138,24 +141,17 @@ def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str)
 
     Args:
         bind: the address on which this server listens for S3 requests.
-        node_id: the configured `cluster.node_id`, which takes precedence if a URL has that name.
+        node_id: the configured `cluster.node_id`, which takes precedence if a URL has that name,
+            unless the node with that name has moved to this server's address.
+        has_own_names: whether the operator has named the nodes in `cluster.discover`.
 
     Raises:
         ConfigurationError: no node matches, or several do.
     """
-    found = [node for node in nodes if node.name == node_id]
-    if not found:
-        candidates = [node for node in nodes if node.address.port == bind.port]
-        addresses = {node: resolve(node.address.host) for node in candidates}
-        local = [node for node in candidates if any(map(is_local_address, addresses[node]))]
-        found = [node for node in local if bind.host in addresses[node]] or local
-        if len(found) != 1:
-            host_name = socket.gethostname().partition(".")[0].lower()
-            found = [
-                node
-                for node in found or (each for each in candidates if not addresses[each])
-                if node.address.host.partition(".")[0] == host_name
-            ]
+    found = _nodes_at(nodes, bind)
+    has_moved = len(found) == 1 and (has_own_names or _own_name(found[0], ()) == node_id)
+    if not has_moved:
+        found = [node for node in nodes if node.name == node_id] or found
     if len(found) != 1:
         raise ConfigurationError(
             f"cannot determine which of the URLs belong to this server, which listens on {bind}. "
@@ -166,21 +162,56 @@ def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str)
     return found[0]
 
 
-def stored_names(nodes: Sequence[MinioNode], local: MinioNode) -> dict[MinioNode, str]:
+def _nodes_at(nodes: Sequence[MinioNode], bind: BindAddress) -> list[MinioNode]:
+    candidates = [node for node in nodes if node.address.port == bind.port]
+    addresses = {node: resolve(node.address.host) for node in candidates}
+    local = [node for node in candidates if any(map(is_local_address, addresses[node]))]
+    found = [node for node in local if bind.host in addresses[node]] or local
+    if len(found) == 1:
+        return found
+    host_name = socket.gethostname().partition(".")[0].lower()
+    return [
+        node
+        for node in found or (each for each in candidates if not addresses[each])
+        if node.address.host.partition(".")[0] == host_name
+    ]
+
+
+def _own_name(node: MinioNode, doubtful: Collection[str]) -> str:
+    """Returns the name that a node's drives have recorded, or an empty string.
+
+    Args:
+        doubtful: the names that only the first drive can prove. A further drive with such a name
+            may have been mounted on the wrong node, which the server then reports.
+    """
+    directory = DataDirectory(str(node.drives[0]), OsDisk())
+    registry = MemberRegistry(directory.disk, directory.members)
+    with suppress(OperatingError):  # The server reports an unreadable drive.
+        if name := registry.read_own_name() or stored_node_name(directory, directory.disk):
+            return name
+        owners = (read_owner(directory.disk, str(each)) for each in node.drives[1:])
+        names = {each.node_name for each in owners if each is not None}
+        if len(names) == 1 and names.isdisjoint(doubtful):
+            return names.pop()
+    return ""
+
+
+def stored_names(
+    nodes: Sequence[MinioNode], local: MinioNode, node_id: str = ""
+) -> dict[MinioNode, str]:
     """Returns the name of each node whose URL no longer gives that name.
 
-    This node's name comes from its drive. The other names are guesses: the unknown URLs take the
+    This node's name comes from its drives. The other names are guesses: the unknown URLs take the
     names that no URL has any more, in their order. `cluster.discover_names` corrects the guesses.
     """
-    directory, known, own = DataDirectory(str(local.drives[0]), OsDisk()), set[str](), ""
+    directory, known = DataDirectory(str(local.drives[0]), OsDisk()), set[str]()
     with suppress(OperatingError):  # The server reports an unreadable registry.
-        registry = MemberRegistry(directory.disk, directory.members)
-        known = set(registry.read())
-        own = registry.read_own_name() or stored_node_name(directory, directory.disk)
+        known = set(MemberRegistry(directory.disk, directory.members).read())
+    own = _own_name(local, {each.name for each in nodes} - {node_id})
     vacant = sorted(known - {each.name for each in nodes}, key=_natural_order)
     names = {each: each.name for each in nodes}
     names.update(zip((each for each in nodes if each.name not in known), vacant, strict=False))
-    if own in known:
+    if own and (own in known or not known):
         names |= {each: names[local] for each in nodes if names[each] == own} | {local: own}
     return {node: name for node, name in names.items() if name != node.name}
 

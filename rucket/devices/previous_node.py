@@ -16,10 +16,9 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.declared_mounts import location_in_file_system, mount_point_of
 from rucket.datadir.disk_adoption import CONFIRMATION_NAME, Adoption, judge_empty_directory
-from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError
-from rucket.store.blobs.device_preparation import read_identity
+from rucket.model.errors import DataDirectoryError, DeviceError
+from rucket.store.blobs.device_preparation import read_identity, read_owner
 from rucket.store.blobs.device_records import (
-    DEVICE_OWNER,
     IDENTITY_NAME,
     OWNER_NAME,
     DeviceUse,
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.ports.disk import Disk
     from rucket.store.blobs.device_records import DeviceIdentity, OwnerRecord
 
 
@@ -58,13 +56,6 @@ class PreviousNode:
 
     node_id: str = ""
     registry: tuple[KnownDevice, ...] = ()
-
-
-def read_owner(disk: Disk, device_path: str) -> OwnerRecord | None:
-    """Returns a device's owner record, or None if the record is missing or unreadable."""
-    with suppress(FileNotFoundError, CorruptionError, DeviceError):
-        return DEVICE_OWNER.read(disk, posixpath.join(device_path, OWNER_NAME))
-    return None
 
 
 def find_previous_node(

@@ -23,11 +23,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket import removal
 from rucket.datadir.declared_mounts import location_in_file_system
-from rucket.devices.previous_node import read_owner
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET
-from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.device_preparation import read_owner, read_registry
 from rucket.store.blobs.device_records import DEVICE_OWNER, IDENTITY_NAME, OWNER_NAME, OwnerRecord
 
 if TYPE_CHECKING:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -11,6 +12,8 @@ import boto3
 import httpx
 import pytest
 
+from rucket.datadir.member_registry import MemberRegistry
+from rucket.disk.os_disk import OsDisk
 from tests.support.forked_rucket import ForkedRucket, run_rucket
 from tests.support.polling import wait_until
 from tests.support.server import free_ports
@@ -29,6 +32,10 @@ def _stop(server: ForkedRucket) -> None:
 
 def _urls(directory: Path) -> list[str]:
     return [f"http://{host}{directory}/{host}/data{{1...2}}" for host in _HOSTS]
+
+
+def _registry(directory: Path) -> Path:
+    return directory / _HOSTS[0] / "data1/state/members.json"
 
 
 def _variables(directory: Path, password: str) -> dict[str, str]:
@@ -52,7 +59,14 @@ def _run_on_node(directory: Path, port: int, password: str, *arguments: str) -> 
 
 @contextmanager
 def _running(
-    directory: Path, port: int, password: str, hosts=_HOSTS, order=(0, 1, 2), **variables: str
+    directory: Path,
+    port: int,
+    password: str,
+    hosts=_HOSTS,
+    order=(0, 1, 2),
+    *,
+    has_head_start=False,
+    **variables: str,
 ) -> Iterator[list[Any]]:
     """Starts the nodes, and yields an S3 client for each. The drives keep their first paths."""
     urls = [_urls(directory)[each].replace(_HOSTS[each], hosts[each], 1) for each in order]
@@ -68,6 +82,8 @@ def _running(
                 )
             )
             stack.callback(_stop, servers[-1])
+            if has_head_start:
+                wait_until(_registry(directory).exists, "the first node has started", 120)
 
         def are_ready() -> bool:
             assert all(each.poll() is None for each in servers), (directory / "log").read_text()
@@ -125,3 +141,38 @@ def test_the_nodes_keep_their_names_when_their_urls_change(tmp_path, monkeypatch
         with _running(tmp_path, port, "a-password", hosts, order) as clients:
             for client in clients:
                 assert client.get_object(Bucket="photos", Key="cat")["Body"].read() == body
+
+
+@pytest.mark.slow
+def test_a_moved_node_that_has_lost_files_rejoins_although_it_starts_first(tmp_path, monkeypatch):
+    moved = ("127.0.73.1", "127.0.73.2", "127.0.73.3")
+    monkeypatch.setenv("no_proxy", ",".join(_HOSTS + moved))
+    (port,), body = free_ports(1), os.urandom(2 << 20)
+    registry = MemberRegistry(OsDisk(), str(_registry(tmp_path)))
+    with _running(tmp_path, port, "a-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+        clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
+        clients[0].put_object(Bucket="photos", Key="cat", Body=body)
+        wait_until((tmp_path / _HOSTS[0] / "data2/owner.json").exists, "the drive has its owner")
+    names = registry.read().keys()
+
+    for lose in (_registry(tmp_path).unlink, lambda: shutil.rmtree(_registry(tmp_path).parents[1])):
+        lose()
+        with _running(tmp_path, port, "a-password", moved, has_head_start=True) as clients:
+            wait_until(lambda: registry.read().keys() == names, "the names are correct", 60)
+            assert clients[0].get_object(Bucket="photos", Key="cat")["Body"].read() == body
+
+
+@pytest.mark.slow
+def test_a_copy_of_a_running_node_is_refused(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("no_proxy", ",".join(_HOSTS))
+    (port,), host = free_ports(1), "127.0.71.4"
+    with _running(tmp_path, port, "a-password"):
+        shutil.copytree(_registry(tmp_path).parent, tmp_path / "copy/state")
+        urls = [*_urls(tmp_path), f"http://{host}{tmp_path}/copy"]
+        variables = _variables(tmp_path, "a-password")
+        result = run_rucket(
+            "server", "--address", f"{host}:{port}", *urls, environment=variables, cwd=tmp_path
+        )
+
+    assert result.returncode
+    assert f"node at {_HOSTS[0]} already has this node's name" in result.stderr

@@ -9,7 +9,8 @@
 
 Discovery never changes the set of nodes, because a DNS mistake could otherwise cost the cluster its
 quorum. It does update addresses, including those of nodes that were added later. This is safe
-because each node authenticates with the cluster secret.
+because each node authenticates with the cluster secret. With `cluster.discover_names`, it also
+corrects the names that the first start could only guess.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from rucket.config.cluster import (
     describe_collision,
 )
 from rucket.config.discovery import Ec2Source, HostsSource, parse_source
+from rucket.daemon.membership.identity import identity_of
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.bind_address import BindAddress, ports_collide
@@ -43,7 +45,6 @@ from rucket.model.errors import (
 from rucket.model.records import NodeState
 from rucket.net.cluster.ec2_members import Ec2MemberFinder
 from rucket.net.cluster.host_members import HostMemberFinder, is_local_address
-from rucket.net.cluster.member_identity import MemberIdentity
 from rucket.net.cluster.named_members import NamedMemberFinder, ask_name
 from rucket.observe.log import get_logger
 from rucket.runtime.system import SystemClock
@@ -182,8 +183,9 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
     if isinstance(finder, NamedMemberFinder) and finder.twin is not None:
         raise ConfigurationError(
             f"the running node at {finder.twin[0]} already has this node's name, "
-            f"{requested.node_id}. If this node's drives are a copy of that node's drives, mount "
-            "the right drives. If they are empty, give this node a host that no node has had"
+            f"{requested.node_id}. If the drives of one node are a copy, stop that node and mount "
+            "the right drives. If one node was started with empty drives, stop it, empty its "
+            "drives, and give it a host that no node has had"
         )
     cluster = DiscoveredCluster.of(requested, members, registry)
     _log.info(
@@ -215,9 +217,8 @@ def _correcting_finder(cluster: ClusterSettings) -> MemberFinder:
     finder = build_finder(cluster)
     if not cluster.discover_names:
         return finder
-    assert cluster.secret is not None, "a cluster node has a secret"
-    own, keys = cluster.node_id or _host_name(), [it.get_secret_value() for it in cluster.peer_keys]
-    identity = MemberIdentity(own, cluster.secret.get_secret_value(), SystemClock(), peer_keys=keys)
+    own = cluster.node_id or _host_name()
+    identity = identity_of(cluster.model_copy(update={"node_id": own}), SystemClock())
     return NamedMemberFinder(finder, own, partial(ask_name, identity))
 
 
@@ -295,14 +296,14 @@ class MemberWatch:
         self._registry = registry
         self._unknown_nodes: list[str] = []
 
-    def check(self, added: Collection[str] = ()) -> MemberAddresses:
+    def check(self, added: Collection[str] | None = None) -> MemberAddresses:
         """Returns the nodes with their current addresses, and records any changes.
 
         This call blocks.
 
         Args:
             added: the cluster's current nodes. Nodes that joined after the first start are also
-                recorded, up to `NODE_COUNT_MAX` names in total.
+                recorded, up to `NODE_COUNT_MAX` names in total. None before the index is open.
 
         Raises:
             OperatingError: the node registry cannot be read or written.
@@ -311,6 +312,9 @@ class MemberWatch:
         found, problems = _poll(self._finder)
         if problems:
             _log.debug("discovery has not found all nodes yet", reason="; ".join(problems))
+        if added is not None:
+            known = self._correct_guesses(known, found, added)
+        added = added or ()
         taken = {found[name] for name in found.keys() & known.keys()}
         unknown_nodes = sorted(
             name for name in found.keys() - known.keys() - set(added) if found[name] not in taken
@@ -346,6 +350,30 @@ class MemberWatch:
             known |= moved
             self._registry.write(known)
         return known
+
+    def _correct_guesses(
+        self, known: MemberAddresses, found: MemberAddresses, added: Collection[str]
+    ) -> MemberAddresses:
+        """Replaces the names that this node guessed because it started before its moved peers.
+
+        A wrong name would count as a node, and would change this node's placement of blobs. A name
+        that the index has is never replaced, and the number of nodes stays the same.
+        """
+        if not isinstance(self._finder, NamedMemberFinder):
+            return known
+        answered = sorted(self._finder.answered & found.keys())
+        real = [name for name in answered if name not in known and (name in added or not added)]
+        taken = {NOWHERE, *(found[name] for name in answered)}
+        unconfirmed = sorted(known.keys() - found.keys() - {*added, self._own})
+        wrong = [name for name in unconfirmed if known[name] in taken]
+        corrected = dict(known)
+        for guess, name in zip(wrong, real, strict=False):
+            _log.warning("a node's name was guessed wrongly", guess=guess, member=name)
+            del corrected[guess]
+            corrected[name] = found[name]
+        if corrected != known:
+            self._registry.write(corrected)
+        return corrected
 
 
 async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -> NoReturn:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from rucket.daemon.membership.identity import identity_of as identity_of  # noqa: PLC0414
 from rucket.model.encoding.bind_address import parse_bind_address
-from rucket.net.cluster.member_identity import MemberIdentity, derive_key
+from rucket.net.cluster.member_identity import derive_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
@@ -31,13 +32,6 @@ if TYPE_CHECKING:
 
 SYNC_ON_REQUEST = SyncStrategy(SyncMode.NEVER)
 """A cluster node syncs its WAL only on request, because the Raft log already holds the commands."""
-
-
-def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
-    """Returns the TLS identity that this node presents to its peers."""
-    assert cluster.secret is not None, "a cluster node has a secret"
-    keys = [key.get_secret_value() for key in cluster.peer_keys]
-    return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
 
 
 def addresses_of(cluster: ClusterSettings) -> dict[str, Address]:

@@ -39,17 +39,19 @@ def ask_name(identity: MemberIdentity, address: Address) -> str:
 
 
 class NamedMemberFinder(MemberFinder):
-    """Corrects the names that `guesses` finds. Each entry is asked until its node has answered.
+    """Corrects the names that `guesses` finds. An answer holds until a later one replaces it.
 
     Args:
         own: this node's name, whose entry in `guesses` is correct.
         ask: see `ask_name`.
 
     Attributes:
+        answered: the names that the nodes themselves have given.
         twin: the address of another running node that has this node's name.
     """
 
     def __init__(self, guesses: MemberFinder, own: str, ask: Callable[[Address], str]) -> None:
+        self.answered: set[str] = set()
         self.twin: Address | None = None
         self._guesses = guesses
         self._own = own
@@ -61,14 +63,15 @@ class NamedMemberFinder(MemberFinder):
         found = self._guesses.find()
         own_address = found.members.get(self._own)
         entries = [each for each in found.members.items() if each[1] != own_address]
-        answers = {each: self._answers[each] for each in entries if each in self._answers}
-        unasked = [each for each in entries if each not in answers]
+        # Two nodes can swap their addresses while this node runs, so every entry is asked again.
         with ThreadPoolExecutor(_THREAD_COUNT_MAX) as pool:
-            names = pool.map(self._ask, (address for _, address in unasked))
-            answers |= {each: name for each, name in zip(unasked, names, strict=True) if name}
-        self._answers = answers
-        named = {name: address for (_, address), name in answers.items()}
+            names = pool.map(self._ask, (address for _, address in entries))
+            fresh = {each: name for each, name in zip(entries, names, strict=True) if name}
+        earlier = {it: name for it, name in self._answers.items() if name not in fresh.values()}
+        self._answers = {each: earlier[each] for each in entries if each in earlier} | fresh
+        named = {name: address for (_, address), name in self._answers.items()}
         self.twin = named.pop(self._own, None)
+        self.answered = set(named)
         guessed = {
             name: address
             for name, address in found.members.items()

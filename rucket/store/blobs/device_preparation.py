@@ -49,11 +49,14 @@ from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
+    DEVICE_OWNER,
     DEVICE_REGISTRY,
     IDENTITY_NAME,
+    OWNER_NAME,
     DeviceIdentity,
     DeviceUse,
     KnownDevice,
+    OwnerRecord,
 )
 from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import create_small_file
@@ -171,6 +174,13 @@ def update_registry_entry(
         write_registry(disk, paths, changed)
     finally:
         lock.close()
+
+
+def read_owner(disk: Disk, device_path: str) -> OwnerRecord | None:
+    """Returns a device's owner record, or None if the record is missing or unreadable."""
+    with contextlib.suppress(FileNotFoundError, CorruptionError, DeviceError):
+        return DEVICE_OWNER.read(disk, posixpath.join(device_path, OWNER_NAME))
+    return None
 
 
 def read_identity(disk: Disk, path: str) -> DeviceIdentity:

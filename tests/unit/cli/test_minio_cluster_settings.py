@@ -14,9 +14,12 @@ from rucket.config.discovery import parse_source
 from rucket.config.minio import MinioCommand, has_only_minio_credentials, translate
 from rucket.daemon.membership.discovery import build_finder
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
+from rucket.datadir.member_registry import MemberRegistry
+from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.net.cluster import host_members
 from rucket.net.cluster.member_identity import derive_secret
+from rucket.store.blobs.device_records import DEVICE_OWNER, OwnerRecord
 from tests.support.paths import REPOSITORY
 
 if TYPE_CHECKING:
@@ -113,6 +116,45 @@ def test_the_address_the_host_name_or_the_setting_resolves_an_ambiguity(monkeypa
     assert _settings(pods).cluster.node_id.startswith("minio-1-minio-")
     monkeypatch.setenv("RUCKET__CLUSTER__NODE_ID", "minio3")
     assert _settings("http://minio{1...3}/~/data").cluster.node_id == "minio3"
+
+
+def test_the_setting_selects_a_changed_url_without_renaming_the_node(monkeypatch) -> None:
+    Path("data/state").mkdir(parents=True)
+    MemberRegistry(OsDisk(), str(Path.cwd() / "data/state/members.json")).write_own_name("old")
+    with pytest.raises(ConfigurationError, match="node_id to one of minio4, minio5"):
+        _settings("http://minio{4...6}/~/data")
+
+    monkeypatch.setenv("RUCKET__CLUSTER__NODE_ID", "minio5")
+
+    settings = _settings("http://minio{4...6}/~/data")
+    assert (settings.cluster.node_id, _hosts(settings)["old"]) == ("old", ("minio5", 19000))
+
+
+@pytest.mark.parametrize(
+    ("owner", "configured", "name"),
+    [("old", "", "old"), ("minio1", "", "minio2"), ("minio1", "minio1", "minio1")],
+    ids=["moved", "perhaps on the wrong node", "swapped, as the operator confirms"],
+)
+def test_a_further_drive_names_a_node_without_its_first_drive(monkeypatch, owner, configured, name):
+    Path("data2").mkdir()
+    record = OwnerRecord(owner, "cluster", (), (), 0)
+    DEVICE_OWNER.write(OsDisk(), str(Path.cwd() / "data2/owner.json"), record)
+    if configured:
+        monkeypatch.setenv("RUCKET__CLUSTER__NODE_ID", configured)
+
+    settings = _settings("http://minio{1...3}/~/data{1...2}")
+
+    assert (settings.cluster.node_id, _hosts(settings)[name]) == (name, ("minio2", 19000))
+
+
+def test_a_swapped_node_with_empty_drives_uses_its_own_paths_as_advised(monkeypatch) -> None:
+    hosts = "hosts:minio2=minio1:19000,minio1=minio2:19000,minio3=minio3:19000"
+    monkeypatch.setenv("RUCKET__CLUSTER__NODE_ID", "minio1")
+    monkeypatch.setenv("RUCKET__CLUSTER__DISCOVER", hosts)
+
+    settings = _settings("http://minio1/~/one http://minio2/~/two http://minio3/~/three")
+
+    assert (settings.cluster.node_id, settings.storage.data_dir.name) == ("minio1", "two")
 
 
 def test_the_urls_of_one_server_are_its_directories(tmp_path: Path) -> None:

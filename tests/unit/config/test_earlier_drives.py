@@ -6,7 +6,9 @@ import pytest
 
 from rucket.config.minio import MinioCommand, expand_directories, translate
 from rucket.config.sources import load_settings
+from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import prepare_node_devices
+from rucket.model.encoding.bind_address import BindAddress
 
 _ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "a-long-password"}
 
@@ -76,6 +78,21 @@ def test_a_store_that_an_earlier_store_hides_is_named_and_opens_as_advised(tmp_p
     assert "volume also holds" in _translated("command", MINIO_VOLUMES="volume").warnings[1]
     (tmp_path / "command").rename(tmp_path / "aside")
     assert _translated("command", MINIO_VOLUMES="volume").settings.storage.data_dir.name == "volume"
+
+
+def test_a_stray_store_does_not_hide_the_drives_of_a_cluster_node(tmp_path):
+    urls = _urls(tmp_path)
+    _create_store(storage := _translated("stray", MINIO_VOLUMES=urls).settings.storage)
+    _create_store(_translated("stray").settings.storage)
+    registry = MemberRegistry(storage.directory.disk, storage.directory.members)
+    registry.write({"127-0-0-1": BindAddress("127.0.0.1", 19000)})
+    assert not _translated("stray", MINIO_VOLUMES=urls).settings.cluster.is_enabled
+
+    registry.write_own_name("127-0-0-1")  # Earlier releases did not write this file.
+
+    translation = _translated("stray", MINIO_VOLUMES=urls)
+    assert translation.settings.cluster.is_enabled
+    assert "stray also holds a store" in translation.warnings[0]
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,11 @@ from rucket.daemon.membership.discovery import (
     with_members,
     write_members,
 )
+from rucket.datadir.member_registry import MemberRegistry
+from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.bind_address import BindAddress
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
+from rucket.net.cluster.named_members import NamedMemberFinder
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 from tests.support import ec2_server as ec2_mock
 from tests.support.ec2_server import Instance
@@ -274,3 +277,24 @@ def test_tags_are_asked_for_with_the_keys_that_are_set(tmp_path) -> None:
             ConfigurationError, match=r"secret_key_file: .* does not contain a valid secret"
         ):
             build_finder(cluster)
+
+
+@pytest.mark.parametrize(
+    ("indexed", "name"),
+    [
+        ([], "real"),
+        (["node-1", "node-2", "real"], "real"),
+        (None, "node-3"),
+        (list(THREE), "node-3"),
+        (["node-1", "node-2"], "node-3"),
+    ],
+)
+def test_a_guessed_name_is_corrected_unless_the_index_contradicts(tmp_path, indexed, name) -> None:
+    registry = MemberRegistry(OsDisk(), str(tmp_path / "members.json"))
+    registry.write({each: BindAddress(*address) for each, address in THREE.items()})
+    answers = {THREE["node-3"]: "real"}
+    finder = NamedMemberFinder(Announced(THREE), "node-1", lambda each: answers.get(each, ""))
+
+    discovery.MemberWatch(finder, registry, "node-1").check(indexed)
+
+    assert set(registry.read()) == {"node-1", "node-2", name}

@@ -7,9 +7,9 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.wiring.build import build_gateway, build_maintenance, build_watermark_reader
 from rucket.daemon.wiring.replicas import serve_replicas
-from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.run_files import peer_health_file
 from rucket.devices.node_devices import open_node_devices
 from rucket.model.algorithms.health import Health

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.wiring.build import build_watermark_reader
 from rucket.daemon.wiring.replicas import build_replica_repair, connect_cluster, serve_replicas
-from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices

@@ -28,3 +28,12 @@ def test_a_copy_of_this_node_is_reported_and_does_not_take_its_entry():
 
     assert finder.find().members["c"] == _C
     assert finder.twin == _A
+
+
+def test_nodes_that_have_answered_may_swap_their_addresses():
+    finder = _finder(running := {_A: "a", _B: "b"})
+    finder.find()
+
+    running |= {_A: "b", _B: ""}
+
+    assert finder.find().members == {"b": _A, "c": _C}

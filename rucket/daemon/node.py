@@ -65,6 +65,9 @@ async def main(
         watch = tasks.spawn(watching, "data-directory")
         try:
             await _main(settings, row_versions, stop, notify_ready)
+        except OSError:
+            require_working(settings.storage.directory)  # An unmounted disk needs no traceback.
+            raise
         finally:
             watch.cancel()
 

@@ -3,6 +3,7 @@
 import itertools
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
@@ -192,12 +193,13 @@ def test_a_later_recovery_keeps_the_new_writes_and_the_disks_that_an_earlier_one
         machine.list_directories(disk.path)
     machine.restart()
     _await_states(machine, old0="old", old1="old", data1="ok")
-    for disk in machine.disks[:2]:
-        disk.pull()
+    machine.entry.stop()
+    machine.disks[:2] = [disk.replaced() for disk in machine.disks[:2]]
 
-    machine.recover()
+    for _ in range(2):  # The manual advises repeating a recovery that may have been interrupted.
+        assert "An earlier recovery lacked" in machine.require("machine", "recover", "--yes")
 
-    assert "An earlier recovery lacked" in machine.preview
+    machine.start()
     machine.verify()
 
 
@@ -211,6 +213,36 @@ def test_a_converted_machine_writes_nothing_below_its_first_mount_point(tmp_path
 
     _await_log(machine, "no disk is mounted there")
     assert list(machine.disks[0].path.iterdir()) == []
+
+
+def test_an_unmounted_disk_is_reported_without_a_traceback(tmp_path, stack):
+    machine = Machine(tmp_path, stack, count=3).populate()
+    os.kill(machine.entry.pid, signal.SIGSTOP)  # The node notices the loss before the supervisor.
+    stack.callback(os.kill, machine.entry.pid, signal.SIGCONT)
+
+    machine.disks[0].pull()
+
+    _await_log(machine, "This node is stopping")
+    assert "Traceback" not in machine.entry.log_path.read_text()
+
+
+def test_a_restore_continues_when_the_disk_of_its_node_dies(tmp_path, stack):
+    old = Machine(tmp_path / "first", stack, count=3).populate()
+    old.write(18)
+    old.require("backup", tmp_path / "backups")
+    old.destroy()
+    new = old.successor()
+    new.start()
+    new.await_healthy()
+    new.sizes, new.user, client = old.sizes, old.user, new.client()
+
+    with ThreadPoolExecutor(1) as pool:
+        restore = pool.submit(new.run, "restore", tmp_path / "backups")
+        wait_until(lambda: client.list_buckets()["Buckets"], "the restore begins", WAIT_S, 0.02)
+        new.disks[0].pull()
+
+    assert restore.result().returncode == 0, restore.result().stderr
+    new.verify()
 
 
 def test_an_old_disk_saves_the_data_when_another_disk_dies_during_the_rebuild(tmp_path, stack):

@@ -5,7 +5,7 @@ from tests.support.runbooks import DATABASE, EMBEDDED, RECOVER, follow_runbooks
 
 
 @cells("majority")
-def test_a_store_recovers_from_the_loss_of_its_majority(deployment, mode):
+def test_a_store_recovers_from_the_loss_of_its_majority(deployment, mode, tmp_path):
     deployment.populate().lose_majority()
     wait_until(lambda: deployment.probe("cluster") != 200, "the probe fails", WAIT_S)
     if deployment.kind != "machine":
@@ -16,6 +16,9 @@ def test_a_store_recovers_from_the_loss_of_its_majority(deployment, mode):
         deployment.require("admin", "job", "list")  # Held jobs may become a problem only later.
 
     deployment.recover()
+
+    if mode.startswith("machine-3"):  # Repair takes half a minute to confirm a loss.
+        assert "lost" in deployment.run("admin", "status").stdout.replace(str(tmp_path), "")
 
     def lost_keys():
         listed = deployment.query("cluster", "lost-objects").get("objects")

@@ -96,9 +96,7 @@ def _describe_data(plan: dict[str, Any], *, is_change: bool) -> str:
     if not pending_bytes:
         return text
     if not is_change:
-        text += (
-            f" The conversion is {100 * (total_bytes - pending_bytes) // total_bytes}% complete."
-        )
+        text += f" The rewrite is {100 * (total_bytes - pending_bytes) // total_bytes}% complete."
     change_bytes = plan["stored_change_bytes"]
     verb = "needs another" if change_bytes > 0 else "frees"
     return f"{text}\nThe rewrite {verb} {format_bytes(abs(change_bytes))} of disk space."

@@ -36,6 +36,8 @@ def tolerance_fields(tolerance: dict[str, Any] | None) -> dict[str, str]:
     if tolerance["unverified_nodes"]:
         names = "the disks" if is_one_machine else ", ".join(tolerance["unverified_nodes"])
         fields["  note"] = f"The true figures may be higher until repair has checked {names}."
+        if not tolerance["disks"]:
+            fields["  lost objects"] = "Not known yet. `rucket cluster lost-objects` checks now."
     return fields
 
 

@@ -110,9 +110,11 @@ def plan_recovery(
     is_rebuilt = all(store.disks[number].is_complete for number in disks.working)
     has_majority, holders = disks.allows_quorum and is_rebuilt, _metadata_disks(disks)
     copies = tuple(each for path, record in holders.items() for each in _copies(path, record))
-    copies = _mark_diverged(copies, disks)
+    settled = _settled_recoveries(copies, disks)
+    copies = _mark_diverged(copies, disks, len(settled))
     chosen = _choose(copies, disks)
-    store = replace(store, recoveries=(*store.recoveries, chosen.command_count))
+    superseding = [chosen.command_count] * (len(store.recoveries) - len(settled) + 1)
+    store = replace(store, recoveries=(*settled, *superseding))
     reinstated: dict[Path, int] = {}
     ordered = sorted(holders, key=lambda it: (it != chosen.disk, -holders[it].generation))
     for path in (each for each in ordered if each in disks.old):
@@ -214,13 +216,28 @@ def _copies(path: Path, record: DiskRecord) -> Iterator[MetadataCopy]:
             yield replace(copy, failure=str(error))
 
 
-def _mark_diverged(copies: tuple[MetadataCopy, ...], disks: DiskSet) -> tuple[MetadataCopy, ...]:
-    """Marks the copies whose commands cannot be compared with those of the store any more."""
-    store = disks.store
+def _settled_recoveries(copies: tuple[MetadataCopy, ...], disks: DiskSet) -> tuple[int, ...]:
+    """Returns the recoveries after which the store has accepted commands.
+
+    A new recovery supersedes the remaining ones and gives them its own count, so a run of equal
+    counts stands for one recovery that was repeated.
+    """
+    store, counts = disks.store, disks.store.recoveries
     earlier = {path for path, record in disks.old.items() if record.has_missed_recovery(store)}
     live = (it for it in copies if not (it.disk in earlier or it.is_archive or it.is_standalone))
-    if not earlier or all(each.command_count <= store.recoveries[-1] for each in live):
-        return copies
+    if counts and all(each.command_count <= counts[-1] for each in live):
+        while counts and counts[-1] == store.recoveries[-1]:
+            counts = counts[:-1]
+    return counts
+
+
+def _mark_diverged(
+    copies: tuple[MetadataCopy, ...], disks: DiskSet, settled_count: int
+) -> tuple[MetadataCopy, ...]:
+    """Marks the copies whose commands cannot be compared with those of the store any more."""
+    earlier = {path for path, it in disks.old.items() if len(it.store.recoveries) < settled_count}
+    if not any(each.command_count for each in copies if each.disk not in earlier):
+        return copies  # These copies are all that is left.
     return tuple(replace(each, has_diverged=each.disk in earlier) for each in copies)
 
 

@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import location_in_file_system
 from rucket.datadir.disk_adoption import CONFIRMATION_NAME
 from rucket.datadir.machine_records import (
@@ -90,6 +91,10 @@ def inspect_disk(path: Path) -> DiskState:
             _require_writable(path / RECORD_NAME)
         names = _owned_names(path)
         is_used = any(map(layout.MACHINE_DISK.subdirectory, names))
+        if record is not None and record.store.is_converted and not is_used:
+            # The first disk keeps the directory names of the single server.
+            raft_log = DataDirectory(str(path), OsDisk()).raft_log
+            is_used = bool(record.store.recoveries) or os.path.lexists(raft_log)
         nearest = next(each for each in (path, *path.parents) if each.exists())
         space = SpaceBudget.measure(OsDisk(), str(nearest))
         if record is not None and is_used:

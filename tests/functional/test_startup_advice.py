@@ -67,9 +67,9 @@ def test_the_advice_for_a_single_server(tmp_path, stack):
     del storage["devices"][-2]
     _serves(single)
 
-    (server.data_dir / "rucket.json").rename(tmp_path / "rucket.json")
+    shutil.move(server.data_dir / "rucket.json", tmp_path)
     _advice(server, "restore that file")
-    (tmp_path / "rucket.json").rename(server.data_dir / "rucket.json")
+    shutil.move(tmp_path / "rucket.json", server.data_dir)
     _serves(single)
 
     single.disks[0].pull()
@@ -85,7 +85,7 @@ def test_the_advice_leads_from_a_single_server_to_parity(tmp_path, stack):
     config["storage"]["data_dir"] = first
     machine.start()
     machine.client().create_bucket(Bucket="photos")
-    machine.write(3)
+    machine.write(2)  # These objects are small, so each disk gets a replica.
     server.stop()
 
     config["machine"] = {"disks": [*others, first]}
@@ -93,16 +93,19 @@ def test_the_advice_leads_from_a_single_server_to_parity(tmp_path, stack):
     config["machine"] = {"disks": [first, *others]}
     _advice(server, "set machine.convert")
     config["machine"]["convert"] = True
-    _serves(machine)
+    machine.start()
+    machine.await_healthy()
+    server.stop()
 
     del config["machine"]
     _advice(server, "list them in machine.disks")
     config["machine"] = {"disks": [first, *others]}
     for disk in machine.disks[1:]:
         disk.pull()
-    _advice(server, "Mount the other disks")
+    _advice(server, "lost for good, run `rucket machine recover`")
     for disk in machine.disks[1:]:
-        disk.plug()
+        disk.replaced()
+    machine.require("machine", "recover", "--yes")
     _serves(machine)
 
 

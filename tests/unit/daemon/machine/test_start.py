@@ -19,9 +19,11 @@ from rucket.daemon.machine.node_settings import forget_replaced_devices, plan_no
 from rucket.daemon.machine.start import check_machine_start
 from rucket.daemon.preflight import check_addresses
 from rucket.daemon.start_checks import check_machine
-from rucket.datadir.machine_disks import inspect_disk
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.machine_disks import find_store, inspect_disk
 from rucket.datadir.machine_records import DiskRecord, Store, write_record
 from rucket.devices.node_devices import prepare_node_devices
+from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.store.blobs.device_preparation import read_registry
 from tests.support.server import free_ports
@@ -117,6 +119,17 @@ def test_an_existing_store_whose_first_disk_is_gone_is_not_taken_for_a_new_store
     assert _translated().settings.machine.disks == ()
     with pytest.raises(DataDirectoryError, match="because it contains"):
         check_machine_start(_settings(convert=True))
+
+
+def test_the_first_disk_of_a_converted_store_is_not_taken_for_an_interrupted_creation() -> None:
+    _create_single_server()
+    store, first = _plan(_settings(convert=True)), Path("data1").absolute()
+    write_record(first, DiskRecord(0, store))
+    assert find_store({first: inspect_disk(first)}) is None
+
+    Path(DataDirectory(str(first), OsDisk()).raft_log).mkdir()
+
+    assert find_store({first: inspect_disk(first)}) == store
 
 
 def test_an_old_device_is_forgotten_if_its_disk_is_replaced_during_the_conversion() -> None:

@@ -37,7 +37,7 @@ def tolerance_fields(tolerance: dict[str, Any] | None) -> dict[str, str]:
         names = "the disks" if is_one_machine else ", ".join(tolerance["unverified_nodes"])
         fields["  note"] = f"The true figures may be higher until repair has checked {names}."
         if not tolerance["disks"]:
-            fields["  lost objects"] = "Not known yet. `rucket cluster lost-objects` checks now."
+            fields["  note"] += " Until then, only `rucket cluster lost-objects` shows any loss."
     return fields
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -15,7 +16,7 @@ from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import SettingsFileOption
 from rucket.config.sources import load_settings
-from rucket.daemon.machine.running_node import with_running_node
+from rucket.daemon.machine.running_node import run_on_any_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
@@ -104,10 +105,10 @@ def restore(
         settings = load_server_settings(config, data_dir)
         settings.outbound.activate()
         configure_logging("warning", pretty=True, process="restore")
-        settings = with_running_node(settings)
-        _print_restored(
-            *restore_cluster_backup(settings, source, backup, skip_sealed_keys=skip_sealed_keys)
+        run = partial(
+            restore_cluster_backup, location=source, name=backup, skip_sealed_keys=skip_sealed_keys
         )
+        _print_restored(*run_on_any_node(settings, run))
         return
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     settings.outbound.activate()

@@ -29,12 +29,12 @@ from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import open_blocking_index
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.daemon.wiring.pacing import build_governor
-from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.run_files import (
     absent_replicas_file,

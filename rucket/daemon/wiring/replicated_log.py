@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.daemon.membership.identity import identity_of as identity_of  # noqa: PLC0414
+from rucket.daemon.membership.identity import identity_of
 from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import derive_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION

@@ -18,7 +18,7 @@ from instance_types import InstanceType, choose_instance_types
 from load_balancer import create_load_balancer, uses_tls
 from machines import Machine, attach_disks, create_instance, prepare_machine
 from network import Network, create_network
-from peering import connect_regions
+from peering import connect_regions, s3_connections
 from resizing import RollingResize
 from roles import create_on_call_role
 from settings import AwsSettings, read_settings
@@ -95,6 +95,7 @@ def _create_instances(
     """Return the instances, and addresses that become available once the hosts can be used."""
     resize = RollingResize(topology, machines, connectivity)
     instances, addresses = {}, {}
+    is_peered = topology.replicate or s3_connections(topology)
     for name, machine in machines.items():
         instance, restarted = resize.declare(name, partial(create_instance, machine, settings))
         attached = [attachment.id for attachment in attach_disks(machine, instance)]
@@ -103,7 +104,7 @@ def _create_instances(
         addresses[name] = replace(
             machine.address,
             address=usable.apply(lambda values: str(values[0])),
-            replication_address=machine.interface.private_ip if topology.replicate else None,
+            replication_address=machine.interface.private_ip if is_peered else None,
         )
     return instances, addresses
 

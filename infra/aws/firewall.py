@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal
 
 import pulumi_aws as aws
 from load_balancer import listener_port
+from peering import s3_connections
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -82,6 +83,13 @@ def _rules_between_regions(network: Network, other: Site, topology: Topology) ->
             yield _Rule(network.nodes, "replication", node.replication_port, "from", other.network)
         for node in other_nodes:
             yield _Rule(network.nodes, "replication", node.replication_port, "to", other.network)
+    own_name, connections = network.site.region.name, s3_connections(topology)
+    if (other.region.name, own_name) in connections:
+        for node in own_nodes:
+            yield _Rule(network.nodes, "s3", node.port, "from", other.network)
+    if (own_name, other.region.name) in connections:
+        for node in other_nodes:
+            yield _Rule(network.nodes, "s3", node.port, "to", other.network)
     if other.runs_monitoring:
         for node in own_nodes:
             yield _Rule(network.nodes, "metrics", node.metrics_port, "from", other.network)

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import pulumi_aws as aws
 
+from rucket_platform.topology.copies import copy_links
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -15,15 +17,26 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Topology
 
 
+def s3_connections(topology: Topology) -> set[tuple[str, str]]:
+    """Return the source and the destination region of all copies and backups within the stack."""
+    copies = {(link.source, link.destination) for link in copy_links(topology)}
+    return copies | {
+        (one.name, one.backup.region)
+        for one in topology.regions
+        if one.backup and one.backup.region
+    }
+
+
 def connect_regions(topology: Topology, networks: Iterable[Network]) -> list[aws.ec2.Route]:
     """Peer each pair of regions that exchanges traffic, and return the routes between them.
 
     VPC peering is not transitive, so replicating regions form a full mesh.
     """
-    routes = []
+    routes, connected = [], list(map(set, s3_connections(topology)))
     ordered = sorted(networks, key=lambda network: network.site.aws_region)
     for pair in combinations(ordered, 2):
-        if topology.replicate or any(network.site.runs_monitoring for network in pair):
+        sends_objects = topology.replicate or {one.site.region.name for one in pair} in connected
+        if sends_objects or any(network.site.runs_monitoring for network in pair):
             routes += _peer(*pair)
     return routes
 

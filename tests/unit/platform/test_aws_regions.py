@@ -219,6 +219,20 @@ def test_regions_that_exchange_no_traffic_are_not_connected():
     assert network.open_ports(network.hosts["eu-a"], network.hosts["us-a"].private) == set()
 
 
+def test_a_region_reaches_the_destination_of_its_copies_but_not_the_reverse():
+    declared = template()
+    eu, _ = declared["rucket:topology"]["regions"]
+    eu["buckets"] = [{"name": "photos", "copies": {"regions": ["us"]}}]
+
+    report = run_program(stack_config(declared, replicate=False))
+
+    network = AwsNetwork(report)
+    source, destination = network.hosts["eu-a"], network.hosts["us-a"]
+    assert network.open_ports(source, destination.private) == {9000}
+    assert network.open_ports(destination, source.private) == set()
+    assert f"//{destination.private}:9000" in json.dumps(report["given"]["HostNode eu-eu-1"])
+
+
 def resize(instance_type, instances, **scenario):
     config = stack_config(template(), {"instance_type": instance_type})
     return run_program(config, instances=instances, **scenario)

@@ -240,6 +240,10 @@ class Transaction(Snapshot, Protocol):
         ...
 
 
+class ColdPageError(Exception):
+    """A lookup needs a page that is not in memory. Repeat the lookup in a worker thread."""
+
+
 class IndexReader(Protocol):
     """Read access to the index from any process of the node."""
 
@@ -287,6 +291,13 @@ class IndexReader(Protocol):
         """
         return work(*arguments, **keywords)
 
+    def without_waiting(self) -> IndexReader | None:
+        """Returns a reader that raises `ColdPageError` instead of waiting for the disk.
+
+        It is meant for a few lookups on the same thread. Returns None if there is no such reader.
+        """
+        return None
+
     def has_current_lookups(self) -> bool:
         """Whether a lookup in a large table sees every committed write without a read barrier.
 
@@ -322,7 +333,8 @@ class RecordingReader(IndexReader, Protocol):
     """Reads single rows on the event loop, and can later report whether any of them has changed.
 
     Each row is read on its own. The rows form a consistent snapshot only if `is_unchanged` holds
-    after the last read. Every read raises `UntrackedReadError` if it cannot be recorded.
+    after the last read. Every read raises `UntrackedReadError` if it cannot be recorded. If the
+    index has `without_waiting`, a read can also raise `ColdPageError`.
 
     Attributes:
         has_loaded_rows: Whether a row since `begin` was not in this process's memory.

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.errors import OperatingError
+from rucket.ports.index import ColdPageError
 from rucket.ports.tasks import for_each_concurrently
 
 if TYPE_CHECKING:
@@ -51,9 +52,17 @@ async def for_each_lookup(
             await work(item)
 
 
-async def prefetch(context: ServiceContext, find: Callable[[ReadSnapshot], object]) -> None:
-    """Prefetches the rows that `find` reads, before they are read on the event loop."""
+async def prefetch(context: ServiceContext, find: Callable[[Snapshot], object]) -> None:
+    """Prefetches the rows that `find` reads, before they are read on the event loop.
+
+    `find` may be interrupted and called again, so it must have no side effects.
+    """
     offloading = context.offloading_index
-    if offloading is not None and offloading.is_needed():
-        with suppress(OperatingError):  # The read on the loop will report the error.
-            await context.tasks.run_blocking(offloading.read, find)
+    if offloading is None or not offloading.is_needed():
+        return
+    with suppress(OperatingError):  # The read on the loop will report the error.
+        if (resident := context.index.without_waiting()) is not None:
+            with suppress(ColdPageError):
+                resident.read(find)
+                return
+        await context.tasks.run_blocking(offloading.read, find)

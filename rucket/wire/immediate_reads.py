@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from weakref import ref
 
 from rucket.ports.asgi import HeaderPairs
+from rucket.ports.index import ColdPageError
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
 from rucket.wire.minio import api as minio
@@ -101,6 +102,7 @@ class ImmediateReads:
         self._render_head = render_head
         self._is_allowed = is_allowed
         self._isolated = IsolatedReads(context, index)
+        self._offloading = None if context.index.without_waiting() else context.offloading_index
         self._cache = ResponseCache()
         self._region = context.settings.region.encode()
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
@@ -163,6 +165,8 @@ class ImmediateReads:
                     if self._is_index_cold():
                         return False
                 entry = self._run_operation(key, read)
+        except ColdPageError:
+            return False
         except Exception:  # noqa: BLE001 - the application repeats the request and reports errors
             self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
             self._left_to_skip = self._backoff_count
@@ -198,8 +202,7 @@ class ImmediateReads:
 
     def _is_index_cold(self) -> bool:
         """Whether reading a row could block the event loop."""
-        offloading = self._context.offloading_index
-        return offloading is not None and offloading.is_needed()
+        return self._offloading is not None and self._offloading.is_needed()
 
     def _resolve(self, raw_path: bytes, headers: Mapping[str, str]) -> RequestTarget | None:
         """Returns the object that a request addresses, or None if it may address anything else."""

@@ -65,6 +65,15 @@ class CachingIndexReader(IndexReader):
         self._index = index
         self._row_versions = row_versions
         self._rows = _CachedRows(row_versions, size_bytes_max)
+        self._resident: CachingIndexReader | None = None
+
+    @override
+    def without_waiting(self) -> IndexReader | None:
+        """The returned reader shares this cache."""
+        if self._resident is None and (index := self._index.without_waiting()) is not None:
+            self._resident = CachingIndexReader(index, self._row_versions)
+            self._resident._rows = self._rows  # noqa: SLF001
+        return self._resident
 
     @override
     def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
@@ -87,7 +96,8 @@ class CachingIndexReader(IndexReader):
 
     def recording_reader(self) -> RecordingReader:
         """Returns a reader that shares this cache and records the rows that it reads."""
-        return _RecordingReader(self._index, self._rows, self._row_versions)
+        index = self._index.without_waiting() or self._index
+        return _RecordingReader(index, self._rows, self._row_versions)
 
 
 class _CachedRows:
@@ -242,8 +252,7 @@ class _RecordingReader(RecordingReader):
         if with_attachment:
             value, attachment = self._index.read_row(table, key) or (None, None)
         else:
-            with self._index.snapshot() as snapshot:
-                value, attachment = snapshot.get(table, key), None
+            value, attachment = self._index.get_all(table, (key,))[0], None
         row = group_of(table, key), newest, value, attachment
         if value is not None or table is Table.META:
             self._rows.add(table, key, row)

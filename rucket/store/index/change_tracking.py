@@ -43,6 +43,7 @@ class ChangeTrackingIndex:
         self.has_current_lookups = index.has_current_lookups
         self.get_all, self.is_remote = index.get_all, index.is_remote
         self.disk_usage = index.disk_usage
+        self.without_waiting = index.without_waiting
         self.sync = index.sync
         self.close = index.close
         row_versions.begin()

@@ -1,9 +1,10 @@
 """Offloads index reads to threads while the index is not in the page cache.
 
 A gateway normally reads the index on its event loop, because a lookup takes only microseconds
-unless a page must come from disk. After startup, and whenever a lookup on the loop causes disk I/O,
-rows are prefetched in worker threads. Lookups return to the loop after a few seconds without disk
-I/O.
+unless a page must come from disk. After startup, and whenever a lookup needs the disk, the index
+counts as cold for a few seconds. Scans then run in worker threads. The rows of a single object are
+first tried with `IndexReader.without_waiting`, so only a request that lacks a page uses a thread.
+If the system has no such reader, all rows are prefetched in threads while the index is cold.
 
 At most one lookup therefore stalls the loop each time the index is evicted from memory. Other disk
 reads on the loop, such as blob reads, do not trigger offloading.
@@ -16,14 +17,15 @@ from typing import TYPE_CHECKING, TypeVar
 
 from typing_extensions import override
 
-from rucket.ports.index import IndexReader
+from rucket.ports.index import ColdPageError, IndexReader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
+    from contextlib import AbstractContextManager
     from types import TracebackType
 
     from rucket.ports.clock import Clock
-    from rucket.ports.index import ReadSnapshot, Table
+    from rucket.ports.index import ReadSnapshot, Snapshot, Table
     from rucket.store.index.sqlite_index import SqliteIndexReader
 
 T = TypeVar("T")
@@ -74,7 +76,11 @@ class OffloadingIndexReader:
     def check_for_disk_reads(self, count: int) -> None:
         """Enables offloading if the thread's disk read counter has advanced past `count`."""
         if self.disk_read_count() != count:
-            self._cold_until_s = self._clock.monotonic_s() + COLD_PERIOD_S
+            self.note_cold_page()
+
+    def note_cold_page(self) -> None:
+        """Enables offloading."""
+        self._cold_until_s = self._clock.monotonic_s() + COLD_PERIOD_S
 
 
 class _WatchedReader(IndexReader):
@@ -89,6 +95,12 @@ class _WatchedReader(IndexReader):
         self._offloading = offloading
         self._count = 0
         self._opened = index.snapshot()
+        resident = index.without_waiting()
+        self._resident = None if resident is None else _WatchedResidentReader(resident, offloading)
+
+    @override
+    def without_waiting(self) -> IndexReader | None:
+        return self._resident
 
     @override
     def snapshot(self) -> _WatchedReader:
@@ -114,3 +126,34 @@ class _WatchedReader(IndexReader):
     ) -> None:
         self._opened.__exit__(kind, error, traceback)
         self._offloading.check_for_disk_reads(self._count)
+
+
+class _WatchedResidentReader(IndexReader):
+    """Enables offloading when a lookup meets a cold page, so that its repetition uses a thread."""
+
+    def __init__(self, index: IndexReader, offloading: OffloadingIndexReader) -> None:
+        self._index = index
+        self._offloading = offloading
+
+    @override
+    def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
+        return self._index.snapshot()
+
+    @override
+    def read(self, find: Callable[[Snapshot], T]) -> T:
+        return self._watch(lambda: self._index.read(find))
+
+    @override
+    def read_row(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
+        return self._watch(self._index.read_row, table, key)
+
+    @override
+    def get_all(self, table: Table, keys: Sequence[bytes]) -> list[bytes | None]:
+        return self._watch(self._index.get_all, table, keys)
+
+    def _watch(self, look_up: Callable[..., T], *arguments: object) -> T:
+        try:
+            return look_up(*arguments)
+        except ColdPageError:
+            self._offloading.note_cold_page()
+            raise

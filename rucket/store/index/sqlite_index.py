@@ -19,7 +19,7 @@ from __future__ import annotations
 import posixpath
 import sys
 from contextlib import closing, contextmanager, suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import apsw
 from typing_extensions import override
@@ -36,11 +36,12 @@ from rucket.model.formats import unknown_format
 from rucket.ports.index import Index, IndexDiskUsage, IndexReader, Table
 from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.store.index.free_pages import FreePages
+from rucket.store.index.resident_pages import ResidentPages, can_detect_cold_pages
 from rucket.store.index.sqlite_rows import SqliteRows
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from rucket.ports.disk import Disk, File
     from rucket.ports.index import ReadSnapshot
@@ -147,23 +148,64 @@ class _Snapshots:
             self._errors.translate(error)
 
 
+class _ResidentVfs(apsw.VFS):
+    """The file access of one connection, which reads only pages that are in memory.
+
+    Attributes:
+        may_wait: True while the connection is being opened.
+    """
+
+    def __init__(self) -> None:
+        self.name, self.may_wait = f"resident-{id(self)}", True
+        super().__init__(self.name, "")
+
+    @override
+    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> apsw.VFSFile:
+        assert name is not None, "temporary tables are kept in memory"
+        return _ResidentFile(self, name, flags)
+
+
+class _ResidentFile(apsw.VFSFile):
+    def __init__(self, vfs: _ResidentVfs, name: str | apsw.URIFilename, flags: list[int]) -> None:
+        is_locked = bool(flags[0] & apsw.SQLITE_OPEN_MAIN_DB)
+        super().__init__("", name, flags)
+        path = name if isinstance(name, str) else name.filename()
+        self._vfs, self._pages = vfs, ResidentPages(path, is_locked=is_locked)
+
+    @override
+    def xRead(self, amount: int, offset: int) -> bytes:
+        # Reads of other sizes recover SQLite's WAL after a crash, which must not be interrupted.
+        if amount != _PAGE_SIZE_BYTES or self._vfs.may_wait:
+            return super().xRead(amount, offset)
+        return cast("bytes", self._pages.read(amount, offset))
+
+    @override
+    def xClose(self) -> None:
+        self._pages.close()
+        super().xClose()
+
+
 class SqliteIndexReader(IndexReader):
     """An `IndexReader` with a single connection, for use by one thread at a time.
 
     Args:
         is_read_only: Opens the index read-only, so that even closing the last connection changes
             nothing.
+        vfs: Replaces SQLite's own file access.
 
     Raises:
         DataDirectoryError: The index does not exist yet.
         CorruptionError, UnknownFormatError: See `SqliteIndex`.
     """
 
-    def __init__(self, path: str, *, is_read_only: bool = False) -> None:
+    def __init__(
+        self, path: str, *, is_read_only: bool = False, vfs: _ResidentVfs | None = None
+    ) -> None:
         self._path = path
+        self._resident: SqliteIndexReader | None = None
         flags = apsw.SQLITE_OPEN_READONLY if is_read_only else apsw.SQLITE_OPEN_READWRITE
         try:
-            self._connection = apsw.Connection(path, flags=flags)
+            self._connection = apsw.Connection(path, flags=flags, vfs=vfs.name if vfs else None)
         except apsw.CantOpenError as error:
             raise DataDirectoryError(f"there is no index at {path}") from error
         with _SqliteErrors(path):
@@ -231,6 +273,25 @@ class SqliteIndexReader(IndexReader):
             raise
 
     @override
+    def get_all(self, table: Table, keys: Sequence[bytes]) -> list[bytes | None]:
+        if len(keys) != 1:
+            return super().get_all(table, keys)
+        try:  # A single statement needs no transaction.
+            return [self._rows.get(table, keys[0])]
+        except (apsw.Error, UnicodeDecodeError) as error:
+            _SqliteErrors(self._path).translate(error)
+            raise
+
+    @override
+    def without_waiting(self) -> IndexReader | None:
+        """Opens a second connection, because reading pages through Python would slow scans down."""
+        if self._resident is None and can_detect_cold_pages(self._path):
+            vfs = _ResidentVfs()
+            self._resident = SqliteIndexReader(self._path, is_read_only=True, vfs=vfs)
+            vfs.may_wait = False
+        return self._resident
+
+    @override
     def disk_usage(self) -> IndexDiskUsage:
         with _SqliteErrors(self._path):
             page_count, _ = _count_pages(self._connection)
@@ -238,6 +299,8 @@ class SqliteIndexReader(IndexReader):
 
     def close(self) -> None:
         """Closes the connection."""
+        if self._resident is not None:
+            self._resident.close()
         self._connection.close()
 
 

@@ -23,6 +23,7 @@ Source: asgi.readthedocs.io, HTTP 2.4.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
+from enum import StrEnum, auto
 from typing import Any, Final, NamedTuple, Protocol
 
 Scope = MutableMapping[str, Any]
@@ -42,6 +43,9 @@ KEEP_HEAD_OPEN: Final = "rucket.keep_head_open"
 The first call sends the status 200, and every call sends at least one byte. The function returns
 whether the client is still connected.
 """
+
+FALLBACK: Final = "rucket.fallback"
+"""The optional scope key for the request's `Fallback`."""
 
 IS_FORWARDED: Final = "rucket.is_forwarded"
 FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
@@ -76,6 +80,25 @@ class Peer(NamedTuple):
     cipher_suite: str
 
 
+class Fallback(StrEnum):
+    """Why the `ImmediateResponder` did not serve a read. Decision 19 describes each reason."""
+
+    DISABLED = auto()
+    CONNECTION = auto()
+    TARGET = auto()
+    HEADER = auto()
+    ADMISSION = auto()
+    BARRIER = auto()
+    CLOCK = auto()
+    COLD_PAGE = auto()
+    CHANGED = auto()
+    BLOB = auto()
+    UNTRACKED = auto()
+    ERROR = auto()
+    BACKOFF = auto()
+    UNEXPECTED = auto()
+
+
 class ImmediateResponder(Protocol):
     """Lets an application serve a request without a task, as soon as its headers have arrived."""
 
@@ -87,7 +110,7 @@ class ImmediateResponder(Protocol):
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> bool:
+    ) -> Fallback | None:
         """Writes the whole HTTP response to a request without a body. Never waits.
 
         Args:
@@ -95,7 +118,7 @@ class ImmediateResponder(Protocol):
             date_line: the response's ``date`` header, without the line break.
 
         Returns:
-            False if nothing was written. The server then passes the request to the application.
+            None after a response. Otherwise, the server passes the request to the application.
         """
         ...
 

@@ -30,7 +30,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.policy.requester import ANONYMOUS
-from rucket.ports.asgi import FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError
+from rucket.ports.asgi import FALLBACK, FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError, Fallback
 from rucket.service.geo.requests.placement import placement_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
@@ -119,6 +119,7 @@ _OPERATIONS_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IA
 _EXPECTED_OWNER = "x-amz-expected-bucket-owner"
 _CONSISTENCY = "x-rucket-consistency"
 _METHODS_WITHOUT_BODY = frozenset({"GET", "HEAD", "DELETE"})
+_OBJECT_READS = frozenset({"GetObject", "HeadObject"})
 _OBJECT_UPLOADS = frozenset({"PostObject", "PutObject", "UploadPart"})
 """The upload operations. They are authorized a second time when they commit or when their multipart
 upload completes.
@@ -181,7 +182,11 @@ class S3Application:
         self._provisional_reads = provisional_reads(context)
 
     def immediate_reads(
-        self, index: RecordingReader, render_head: RenderHead, is_allowed: Callable[[], bool]
+        self,
+        index: RecordingReader,
+        render_head: RenderHead,
+        has_lease: Callable[[], bool],
+        clock_jump_ms: Callable[[], int] = lambda: 0,
     ) -> ImmediateReads | None:
         """Returns a responder for small reads that shares this application's admission control.
 
@@ -191,7 +196,7 @@ class S3Application:
         if self._context.peer_regions or (self._audit is not None and self._audit.records_reads):
             return None
         return ImmediateReads(
-            self._context, self._queue, self._observer, index, render_head, is_allowed
+            self._context, self._queue, self._observer, index, render_head, has_lease, clock_jump_ms
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -238,6 +243,9 @@ class S3Application:
                     tls_version=exchange.tls_version,
                     deleted=exchange.deleted,
                     form_key=exchange.form_key,
+                    fallback=scope.get(FALLBACK, Fallback.DISABLED)
+                    if exchange.operation in _OBJECT_READS
+                    else "",
                 )
             )
 

@@ -18,12 +18,14 @@ memory, so a scan of a large bucket does not evict the frequently read objects.
 from __future__ import annotations
 
 import base64
+import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 from weakref import ref
 
-from rucket.ports.asgi import HeaderPairs
-from rucket.ports.index import ColdPageError
+from rucket.model.errors import OperatingError, S3Error
+from rucket.ports.asgi import Fallback, HeaderPairs
+from rucket.ports.index import ColdPageError, UntrackedReadError
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
 from rucket.wire.minio import api as minio
@@ -76,14 +78,17 @@ _RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
 _BODY_BYTES_MAX: Final = 64 * 1024
 _REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
 
+_logger = logging.getLogger(__name__)
+
 
 class ImmediateReads:
     """Implements `ImmediateResponder` for GetObject and HeadObject.
 
     Args:
         index: reads the same rows as ``context.index``.
-        is_allowed: returns whether reads may bypass the application now. In a cluster, this
-            requires a read lease, under which a read barrier would return at once.
+        has_lease: returns whether a read barrier would return at once.
+        clock_jump_ms: returns the size of an unconfirmed clock jump. During a jump, the application
+            must see every request, because the clients' clocks can confirm the jump.
     """
 
     def __init__(
@@ -93,14 +98,17 @@ class ImmediateReads:
         observer: RequestObserver,
         index: RecordingReader,
         render_head: RenderHead,
-        is_allowed: Callable[[], bool],
+        has_lease: Callable[[], bool],
+        clock_jump_ms: Callable[[], int],
     ) -> None:
         self._context = context
         self._queue = queue
         self._observer = observer
         self._index = index
         self._render_head = render_head
-        self._is_allowed = is_allowed
+        self._has_lease = has_lease
+        self._clock_jump_ms = clock_jump_ms
+        self._has_logged_bug = False
         self._isolated = IsolatedReads(context, index)
         self._offloading = None if context.index.without_waiting() else context.offloading_index
         self._cache = ResponseCache()
@@ -117,18 +125,22 @@ class ImmediateReads:
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> bool:
+    ) -> Fallback | None:
         """See `ImmediateResponder.respond`."""
         context, clock = self._context, self._context.clock
         started_s = clock.monotonic_s()
         raw_path, _, raw_query = target.partition(b"?")
-        if not (
-            raw_query in _PLAIN_QUERIES and self._queue.is_open(started_s) and self._is_allowed()
-        ):
-            return False
+        if raw_query not in _PLAIN_QUERIES:
+            return Fallback.TARGET
+        if not self._queue.is_open(started_s):
+            return Fallback.ADMISSION
+        if not self._has_lease():
+            return Fallback.BARRIER
+        if self._clock_jump_ms():
+            return Fallback.CLOCK
         fields = decode_headers(headers)
         if not _PLAIN_HEADERS.issuperset(fields):
-            return False
+            return Fallback.HEADER
         # The access key only keeps the entries of different users apart. It proves nothing. It
         # ends at a slash in Signature Version 4, and at a colon in Version 2.
         credential = fields.get("authorization")
@@ -136,14 +148,16 @@ class ImmediateReads:
             credential = credential.partition("/")[0].partition(":")[0]
         key = (method, target, credential, *map(fields.get, SELECTING_HEADERS))
         entry = self._cache.get(key)
-        if entry is None and (self._left_to_skip or self._is_index_cold()):
-            self._left_to_skip = max(self._left_to_skip - 1, 0)
-            return False
+        if entry is None and self._left_to_skip:
+            self._left_to_skip -= 1
+            return Fallback.BACKOFF
+        if entry is None and self._is_index_cold():
+            return Fallback.COLD_PAGE
         received_ms = clock.wall_ms()
         try:
             resolved = self._resolve(raw_path, fields) if entry is None else entry.target
             if resolved is None:
-                return False
+                return Fallback.TARGET
             signed = SignedRequest(method, raw_path, raw_query, fields)
             host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
             authenticated = authenticate(context, signed, received_ms, host_bucket)
@@ -163,14 +177,10 @@ class ImmediateReads:
                 if entry is not None:
                     self._cache.discard(key)
                     if self._is_index_cold():
-                        return False
+                        return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read)
-        except ColdPageError:
-            return False
-        except Exception:  # noqa: BLE001 - the application repeats the request and reports errors
-            self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
-            self._left_to_skip = self._backoff_count
-            return False
+        except Exception as error:  # noqa: BLE001 - the application repeats the request
+            return self._fall_back(error)
         request_id = next(self._request_ids)
         write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
         self._queue.count_immediate(requester.share_name, started_s)
@@ -198,7 +208,22 @@ class ImmediateReads:
                 tls_version=peer.tls_version,
             )
         )
-        return True
+        return None
+
+    def _fall_back(self, error: Exception) -> Fallback:
+        """Classifies a failed attempt, and backs off if similar reads are likely to fail too."""
+        fallback = _fallback_of(error)
+        if fallback is Fallback.UNEXPECTED and not self._has_logged_bug:
+            self._has_logged_bug = True
+            _logger.warning(
+                "The fast path for small reads failed, so the request takes the ordinary path. "
+                "Please report this bug. rucket_read_fallbacks_total counts further failures.",
+                exc_info=error,
+            )
+        if fallback not in {Fallback.COLD_PAGE, Fallback.CHANGED}:
+            self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
+            self._left_to_skip = self._backoff_count
+        return fallback
 
     def _is_index_cold(self) -> bool:
         """Whether reading a row could block the event loop."""
@@ -221,7 +246,7 @@ class ImmediateReads:
         result = self._isolated.run(route, read)
         response, body = result.response, result.response.body
         if not isinstance(body, bytes) or len(body) > _BODY_BYTES_MAX:
-            raise NotIsolatedError
+            raise NotIsolatedError(Fallback.BLOB)
         headers = encode_response_headers(response, "", self._host_id, self._region)
         add_content_length(headers, response.status, len(body))
         rendered = self._render_head(response.status, headers, b"")
@@ -244,3 +269,17 @@ class ImmediateReads:
             self._cache.put(key, entry)
         self._backoff_count = 0
         return entry
+
+
+def _fallback_of(error: Exception) -> Fallback:
+    match error:
+        case NotIsolatedError():
+            return error.fallback
+        case ColdPageError():
+            return Fallback.COLD_PAGE
+        case UntrackedReadError():
+            return Fallback.UNTRACKED
+        case S3Error() | OperatingError():
+            return Fallback.ERROR
+        case _:
+            return Fallback.UNEXPECTED

@@ -175,8 +175,8 @@ class Client:
     async def send_immediate(self, scope: Scope, _: bytes) -> None:
         assert self.responder is not None
         request = scope["method"], scope["raw_path"], scope["headers"]
-        if not self.responder.respond(*request, PEER, b"date: today", [].append):
-            raise UnexpectedAnswerError(f"{scope['path']} was left to the application")
+        if fallback := self.responder.respond(*request, PEER, b"date: today", [].append):
+            raise UnexpectedAnswerError(f"{scope['path']} was left to the application: {fallback}")
 
     async def request(self, method: str, target: str, body: bytes = b"") -> None:
         await self.send(signed_scope(method, target, body), body)

@@ -78,6 +78,8 @@ class RequestRecorder(RequestObserver):
                 report.response_bytes,
                 report.error_code,
             )
+            if report.fallback:
+                self._metrics.fallbacks[report.fallback] += 1
             if report.operation not in INTERNAL_OPERATIONS:
                 size_bytes = report.request_bytes + report.response_bytes
                 self._latencies[bucket_of(report.method, report.duration_s, size_bytes)] += 1

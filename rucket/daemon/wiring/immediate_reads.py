@@ -22,10 +22,7 @@ def build_immediate_reads(
     index = parts.context.index
     if not isinstance(index, CachingIndexReader):
         return None
-    is_standalone, has_lease = parts.context.cluster is None, parts.commits.has_lease
-
-    def is_allowed() -> bool:
-        # During a clock jump, `confirm_by_clients` must see every request.
-        return (is_standalone or has_lease()) and not GUARDED_CLOCK.jump_ms()
-
-    return application.immediate_reads(index.recording_reader(), render_response_head, is_allowed)
+    has_lease = (lambda: True) if parts.context.cluster is None else parts.commits.has_lease
+    return application.immediate_reads(
+        index.recording_reader(), render_response_head, has_lease, GUARDED_CLOCK.jump_ms
+    )

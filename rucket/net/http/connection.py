@@ -45,10 +45,12 @@ from rucket.net.http.response_head import (
 from rucket.net.http.unread_input import has_unread_input
 from rucket.ports.asgi import (
     CIPHER_SUITE,
+    FALLBACK,
     IS_OVER_CONNECTION_LIMIT,
     KEEP_HEAD_OPEN,
     TLS_VERSION,
     ClientGoneError,
+    Fallback,
     Peer,
 )
 
@@ -151,6 +153,7 @@ class Connection(asyncio.BufferedProtocol):
         self._body: IncomingBody = _NO_BODY
         self._head: RequestHead | None = None
         self._parsed_head: RequestHead | None = None  # of the request at the start of `_pending`
+        self._fallback: Fallback | None = None  # of the same request
         self._peer: Peer | None = None
         self._read_waiter: asyncio.Future[None] | None = None  # resolved when data arrives
         self._write_waiter: asyncio.Future[None] | None = None  # resolved when writing can resume
@@ -251,20 +254,18 @@ class Connection(asyncio.BufferedProtocol):
             head = self._parser.parse(data)
         except MalformedRequestError:
             return False  # The task parses the request again, and refuses it.
-        if (
-            head.has_body
-            or not head.keeps_alive
-            or head.is_http_1_0
-            or owner.is_over_limit(self)
-            or not responder.respond(
-                head.method,
-                head.target,
-                head.headers,
-                self._peer or self._peer_of(head),
-                owner.date.line,
-                self._transport.write,
-            )
-        ):
+        if head.has_body or not head.keeps_alive or head.is_http_1_0 or owner.is_over_limit(self):
+            self._parsed_head = head
+            return False
+        self._fallback = responder.respond(
+            head.method,
+            head.target,
+            head.headers,
+            self._peer or self._peer_of(head),
+            owner.date.line,
+            self._transport.write,
+        )
+        if self._fallback is not None:
             self._parsed_head = head
             return False
         self._deadline_s = self._loop.time() + limits.head_timeout_s
@@ -457,7 +458,10 @@ class Connection(asyncio.BufferedProtocol):
         self._response = response = _Response(head.method == "HEAD")
         if head.has_body:
             self._begin_body(head)
-        await self._owner.application(self._scope(head), self._receive, self._send)
+        scope = self._scope(head)
+        if self._owner.immediate_responder is not None:
+            scope[FALLBACK], self._fallback = self._fallback or Fallback.CONNECTION, None
+        await self._owner.application(scope, self._receive, self._send)
         if not response.is_complete:
             if (
                 self._is_disconnected

@@ -7,6 +7,7 @@ data. Each process constructs its own metrics after calling `MetricMemory.join`.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -37,6 +38,9 @@ class RequestMetrics:
 
     `observe` runs for every request and only updates plain dictionaries. `flush` transfers the
     totals to the Prometheus metrics. Call both methods from the same thread.
+
+    Attributes:
+        fallbacks: The reads that left the fast path since the last `flush`, by reason.
     """
 
     def __init__(self) -> None:
@@ -61,6 +65,13 @@ class RequestMetrics:
         self._errors_total = counter(
             "rucket_errors_total", "Error responses, by S3 error code.", "code"
         )
+        self._fallbacks_total = counter(
+            "rucket_read_fallbacks_total",
+            "GetObject and HeadObject requests that did not take the fast path for small reads, by "
+            "reason. The reason `unexpected` indicates a bug.",
+            "reason",
+        )
+        self.fallbacks: Counter[str] = Counter()
         self._requests: dict[tuple[str, int], int] = {}
         self._durations: dict[str, _Durations] = {}
         self._errors: dict[str, int] = {}
@@ -98,6 +109,9 @@ class RequestMetrics:
             durations.add_to(self._duration_seconds.labels(operation))
         for code, count in self._errors.items():
             self._errors_total.labels(code).inc(count)
+        for reason, count in self.fallbacks.items():
+            self._fallbacks_total.labels(reason).inc(count)
+        self.fallbacks.clear()
         self._request_bytes_total.inc(self._request_bytes)
         self._response_bytes_total.inc(self._response_bytes)
         self._requests, self._durations, self._errors = {}, {}, {}

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, cast
 
 import msgspec
 
+from rucket.ports.asgi import Fallback
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request
 from rucket.wire.s3.protocol.request_conditions import RequestConditions
@@ -55,6 +56,9 @@ NEUTRAL_HEADERS: Final = frozenset(
 
 class NotIsolatedError(Exception):
     """The operation needs an input that cannot be recorded, or has to wait."""
+
+    def __init__(self, fallback: Fallback = Fallback.UNTRACKED) -> None:
+        self.fallback = fallback
 
 
 class PlainRead(msgspec.Struct, frozen=True):
@@ -143,7 +147,7 @@ class IsolatedReads:
             self._read = self._visible = None
         rows = index.read_set()
         if not index.is_unchanged(rows):
-            raise NotIsolatedError
+            raise NotIsolatedError(Fallback.CHANGED)
         return IsolatedResult(response, rows, self._conditions)
 
     def has_same_conditions(
@@ -187,10 +191,10 @@ def _values(request: S3Request, condition: ConditionRead) -> Sequence[str] | Non
 
 
 class _Unavailable:
-    """A port that may be passed on, but not used."""
+    """A port for reading or decrypting an object's data. It may be passed on, but not used."""
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise NotIsolatedError(name)
+        raise NotIsolatedError(Fallback.BLOB)
 
 
 class _IsolatedContext:
@@ -203,4 +207,4 @@ class _IsolatedContext:
         self.blobs = self.blob_streams = self.encryption = self.tasks = _Unavailable()
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise NotIsolatedError(name)
+        raise NotIsolatedError

@@ -28,6 +28,7 @@ async def test_a_cold_page_sends_only_its_own_request_to_a_thread(method, tmp_pa
 
         cache.is_cold = lambda: True
         assert await read("/bucket/a") == (200, "application", 1)
+        assert gateway.fallback == "cold_page"
         cache.is_cold = lambda: False
         assert await read("/bucket/b") == (200, "operation", 0)
         assert await read("/bucket/c?versionId=null") == (200, "application", 0)

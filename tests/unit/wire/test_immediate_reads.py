@@ -53,6 +53,52 @@ async def test_the_third_read_is_cached_until_the_object_changes(method):
         assert await _ways(twins, read, read, read) == ["operation", "operation", "cache"]
 
 
+@pytest.mark.parametrize(
+    ("read", "reasons"),
+    [
+        (READ, ["", ""]),
+        (Read("/bucket/key?tagging"), ["", ""]),
+        (Read("/bucket/key?versionId=null"), ["target", "target"]),
+        (Read("/bucket/large"), ["blob", "backoff"]),
+        (Read("/bucket/missing"), ["error", "backoff"]),
+        (replace(READ, headers={"origin": "https://example.org"}), ["header", "header"]),
+        (replace(READ, headers={"connection": "close"}), ["connection"]),
+    ],
+)
+async def test_an_object_read_reports_why_it_left_the_fast_path(read, reasons):
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.write("PUT", "/bucket/large", bytes(9000))
+
+        for reason in reasons:
+            await twins.read(read)
+            assert twins.caching.fallback == reason
+
+
+async def test_the_application_sees_every_read_during_a_clock_jump():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        twins.caching.jump_ms = 1
+
+        await twins.read(READ)
+
+        assert (twins.caching.fallback, twins.plain.fallback) == ("clock", "disabled")
+
+
+async def test_a_bug_in_the_fast_path_is_always_counted_and_logged_once(monkeypatch, caplog):
+    monkeypatch.setattr(immediate_reads, "authenticate", None)
+    monkeypatch.setattr(immediate_reads, "SKIPPED_COUNT_MAX", 0)
+    async with Twins() as twins:
+        await _fill(twins)
+
+        for _ in range(2):
+            _, report = await twins.caching.exchange(READ)
+            assert (report.status, twins.caching.fallback) == (200, "unexpected")
+
+    assert caplog.text.count("Please report this bug") == 1
+
+
 async def test_a_cached_response_needs_a_valid_signature():
     async with Twins() as twins:
         await _fill(twins)
@@ -102,6 +148,7 @@ async def test_a_row_that_is_about_to_change_is_not_served_immediately():
         twins.row_versions.mark_changed(Table.OBJECTS, object_row_key(bucket.bucket_id, "key"))
 
         assert await _ways(twins, READ) == ["application"]
+        assert twins.caching.fallback == "changed"
 
 
 async def test_a_cached_read_is_refused_when_the_gateway_is_full():

@@ -92,6 +92,7 @@ class Gateway:
 
     Attributes:
         served_by: ``application``, ``operation`` or ``cache``, for the last request.
+        fallback: why the application served the last request.
         is_allowed: stands for the read lease.
     """
 
@@ -100,11 +101,11 @@ class Gateway:
         self.reports, self.written = asyncio.Queue(), bytearray()
         self.application = make_app(context, self)
         self.server = HttpServer(self._serve, refuse, LIMITS, context.clock, context.upload_memory)
-        self._connections = {}
+        self._connections, self.fallback, self.jump_ms = {}, "", 0
         self._index = _CountingIndex(context.index.recording_reader() if is_immediate else None)
         if is_immediate:
             self.server.immediate_responder = self.application.immediate_reads(
-                self._index, render_response_head, lambda: self.is_allowed
+                self._index, render_response_head, lambda: self.is_allowed, lambda: self.jump_ms
             )
 
     @property
@@ -153,7 +154,8 @@ class Gateway:
             self.served_by = "cache" if self._index.run_count == run_count else "operation"
         assert re.fullmatch("[0-9A-F]{16}", report.request_id)
         response = bytes(self.written).replace(report.request_id.encode(), b"ID")
-        return response, msgspec.structs.replace(report, request_id="")
+        self.fallback = report.fallback
+        return response, msgspec.structs.replace(report, request_id="", fallback="")
 
     async def close(self):
         for connection in self._connections.values():
@@ -192,6 +194,7 @@ class Twins:
         """Returns the status, after checking that both gateways respond and report the same."""
         expected = await self.plain.exchange(read)
         assert await self.caching.exchange(read) == expected, (read, self.caching.served_by)
+        assert self.caching.fallback != "unexpected", read
         return expected[1].status
 
     async def cache(self, read):

@@ -53,6 +53,7 @@ class RequestReport(msgspec.Struct, frozen=True):
         form_key: the object key of a form upload.
         deleted: the objects of a DeleteObjects request, if the bucket has access logging.
         trace_id: the hexadecimal trace ID. Empty if the request is not traced.
+        fallback: the `Fallback` of a GetObject or HeadObject that the application has served.
     """
 
     finished_ms: int
@@ -77,6 +78,7 @@ class RequestReport(msgspec.Struct, frozen=True):
     deleted: Sequence[DeletedKey] = ()
     form_key: str = ""
     trace_id: str = ""
+    fallback: str = ""
 
 
 class RequestObserver(Protocol):

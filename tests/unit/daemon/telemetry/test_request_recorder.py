@@ -31,6 +31,7 @@ _REPORT = RequestReport(
     request_bytes=0,
     response_bytes=1,
     duration_s=0.001,
+    fallback="blob",
 )
 
 
@@ -53,3 +54,4 @@ async def test_every_request_is_counted_and_logged(
     assert capfd.readouterr().err.count('"request_id":"REQUEST"') == count
     counted = recorder._metrics._requests_total.labels("GetObject", "200")
     assert counted._value.get() == count
+    assert recorder._metrics._fallbacks_total.labels("blob")._value.get() == count

@@ -24,6 +24,7 @@ def test_requests_are_counted_when_folded() -> None:
     for _ in range(3):
         metrics.observe("PutObject", 200, 0.01, 100, 0, "")
     metrics.observe("GetObject", 404, 0.01, 0, 50, "NoSuchKey")
+    metrics.fallbacks["error"] += 1
     assert value(registry, "rucket_request_bytes_total") == 0
 
     metrics.flush()
@@ -31,6 +32,7 @@ def test_requests_are_counted_when_folded() -> None:
 
     assert value(registry, "rucket_requests_total", operation="PutObject", status="200") == 3
     assert value(registry, "rucket_requests_total", operation="GetObject", status="404") == 1
+    assert value(registry, "rucket_read_fallbacks_total", reason="error") == 1
     assert value(registry, "rucket_errors_total", code="NoSuchKey") == 1
     assert value(registry, "rucket_request_bytes_total") == 300
     assert value(registry, "rucket_response_bytes_total") == 50

@@ -47,6 +47,9 @@ whether the client is still connected.
 FALLBACK: Final = "rucket.fallback"
 """The optional scope key for the request's `Fallback`."""
 
+ENDED_BARRIER: Final = "rucket.ended_barrier"
+"""The optional scope key for the request's `WaitingRead`, if its barrier has already ended."""
+
 IS_FORWARDED: Final = "rucket.is_forwarded"
 FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
 """The scope key for the bucket that the forwarding region resolved from the Host header. The value
@@ -99,6 +102,26 @@ class Fallback(StrEnum):
     UNEXPECTED = auto()
 
 
+class WaitingRead(Protocol):
+    """A request that the `ImmediateResponder` can serve only after a read barrier.
+
+    The server may pass the request to the application at any time instead.
+
+    Attributes:
+        on_ready: set by the server, and called once when the barrier has ended. It must not raise.
+        started_s: the request's arrival on the monotonic clock.
+        error: the reason why the barrier has failed.
+    """
+
+    on_ready: Callable[[WaitingRead], None] | None
+    started_s: float
+    error: Exception | None
+
+    def respond(self, date_line: bytes, write: Callable[[bytes], None]) -> Fallback | None:
+        """Like `ImmediateResponder.respond`. Only `on_ready` may call this method."""
+        ...
+
+
 class ImmediateResponder(Protocol):
     """Lets an application serve a request without a task, as soon as its headers have arrived."""
 
@@ -110,7 +133,7 @@ class ImmediateResponder(Protocol):
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> Fallback | None:
+    ) -> Fallback | WaitingRead | None:
         """Writes the whole HTTP response to a request without a body. Never waits.
 
         Args:
@@ -118,7 +141,7 @@ class ImmediateResponder(Protocol):
             date_line: the response's ``date`` header, without the line break.
 
         Returns:
-            None after a response. Otherwise, the server passes the request to the application.
+            None after a response, or a `Fallback` if the application must serve the request.
         """
         ...
 

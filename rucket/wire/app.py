@@ -30,7 +30,14 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.policy.requester import ANONYMOUS
-from rucket.ports.asgi import FALLBACK, FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError, Fallback
+from rucket.ports.asgi import (
+    ENDED_BARRIER,
+    FALLBACK,
+    FORWARDED_BUCKET,
+    KEEP_HEAD_OPEN,
+    ClientGoneError,
+    Fallback,
+)
 from rucket.service.geo.requests.placement import placement_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
@@ -101,7 +108,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.policy.requester import Requester
-    from rucket.ports.asgi import Receive, Scope, Send
+    from rucket.ports.asgi import Receive, Scope, Send, WaitingRead
     from rucket.ports.index import RecordingReader
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
@@ -319,7 +326,8 @@ class S3Application:
             if reads is not None and is_for_s3 and is_plain_object_read(exchange, target):
                 attempt = partial(self._serve_s3_operation, exchange, target)
                 return await reads.serve(attempt, partial(self._forget_attempt, exchange))
-            await cluster.read_barrier()
+            if not _has_passed_barrier(exchange):
+                await cluster.read_barrier()
         if exchange.is_for_website:
             return await self._serve_website(exchange, target)
         if is_for_admin:
@@ -673,6 +681,17 @@ class S3Application:
         resource = unquote(exchange.raw_path.decode("latin-1"), errors="replace")
         document = render(error, resource, exchange.request_id, self._host_id)
         return S3Response(status=status, headers=headers, body=document)
+
+
+def _has_passed_barrier(exchange: Exchange) -> bool:
+    """Whether the request has already waited for a shared barrier. Raises that barrier's error."""
+    read: WaitingRead | None = exchange.scope.get(ENDED_BARRIER)
+    if read is None:
+        return False
+    exchange.started_s = read.started_s
+    if read.error is not None:
+        raise read.error
+    return True
 
 
 def _is_sts_without_quorum(exchange: Exchange) -> bool:

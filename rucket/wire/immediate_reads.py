@@ -2,9 +2,11 @@
 
 ::
 
-    plain? ─ admit ─ lease? ─ authenticate ─┬─ cached, and nothing has changed ──┬─ write ─ report
-       │       │       │           │        └─ run the operation in isolation ───┘
-       └───────┴───────┴───────────┴──────────────────┴──> the application serves the request
+    plain? ─ admit ─ barrier ─ authenticate ─┬─ cached, and nothing has changed ──┬─ write ─ report
+       │       │        │           │        └─ run the operation in isolation ───┘
+       └───────┴────────┴───────────┴──────────────────┴──> the application serves the request
+
+Only a cluster node without a lease needs the barrier (`rucket.wire.s3.shared_barriers`).
 
 This module decides nothing about permissions. It calls the application's authentication for every
 request, and the application's operation for every response that it has not cached. It sends only
@@ -22,6 +24,8 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 from weakref import ref
+
+import msgspec
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.asgi import Fallback, HeaderPairs
@@ -48,15 +52,16 @@ from rucket.wire.s3.request_ids import request_ids
 from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
 from rucket.wire.s3.routing import find_route
 from rucket.wire.s3.s3_control import is_s3_control
+from rucket.wire.s3.shared_barriers import SharedBarriers
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.ports.asgi import Peer
+    from rucket.ports.asgi import Peer, WaitingRead
     from rucket.ports.index import RecordingReader
     from rucket.service.context import ServiceContext
-    from rucket.service.overload.admission_queue import AdmissionQueue
+    from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
     from rucket.wire.http.request_target import RequestTarget
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from rucket.wire.s3.response_cache import CacheKey
@@ -79,6 +84,40 @@ _BODY_BYTES_MAX: Final = 64 * 1024
 _REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
 
 _logger = logging.getLogger(__name__)
+
+
+class _Request(msgspec.Struct, frozen=True):
+    """A plain read that has not been authenticated yet."""
+
+    signed: SignedRequest
+    target: RequestTarget
+    key: CacheKey
+    peer: Peer
+    started_s: float
+    received_ms: int
+
+
+class _WaitingRead(msgspec.Struct):
+    """Implements `WaitingRead`. The request counts as in flight while it waits."""
+
+    serve: Callable[[_Request, bytes, Callable[[bytes], None], Ticket], Fallback | None]
+    request: _Request
+    queue: AdmissionQueue
+    ticket: Ticket
+    started_s: float
+    on_ready: Callable[[WaitingRead], None] | None = None
+    error: Exception | None = None
+
+    def end_wait(self, error: Exception | None) -> None:
+        self.error = error
+        if self.on_ready is not None:
+            self.on_ready(self)
+        self.queue.leave(self.ticket)
+
+    def respond(self, date_line: bytes, write: Callable[[bytes], None]) -> Fallback | None:
+        if self.error is not None:
+            return Fallback.BARRIER
+        return self.serve(self.request, date_line, write, self.ticket)
 
 
 class ImmediateReads:
@@ -111,6 +150,8 @@ class ImmediateReads:
         self._has_logged_bug = False
         self._isolated = IsolatedReads(context, index)
         self._offloading = None if context.index.without_waiting() else context.offloading_index
+        cluster = context.cluster
+        self._barriers = None if cluster is None else SharedBarriers(cluster, context.tasks)
         self._cache = ResponseCache()
         self._region = context.settings.region.encode()
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
@@ -125,19 +166,15 @@ class ImmediateReads:
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> Fallback | None:
+    ) -> Fallback | WaitingRead | None:
         """See `ImmediateResponder.respond`."""
-        context, clock = self._context, self._context.clock
+        clock = self._context.clock
         started_s = clock.monotonic_s()
         raw_path, _, raw_query = target.partition(b"?")
         if raw_query not in _PLAIN_QUERIES:
             return Fallback.TARGET
         if not self._queue.is_open(started_s):
             return Fallback.ADMISSION
-        if not self._has_lease():
-            return Fallback.BARRIER
-        if self._clock_jump_ms():
-            return Fallback.CLOCK
         fields = decode_headers(headers)
         if not _PLAIN_HEADERS.issuperset(fields):
             return Fallback.HEADER
@@ -153,12 +190,39 @@ class ImmediateReads:
             return Fallback.BACKOFF
         if entry is None and self._is_index_cold():
             return Fallback.COLD_PAGE
-        received_ms = clock.wall_ms()
         try:
             resolved = self._resolve(raw_path, fields) if entry is None else entry.target
-            if resolved is None:
-                return Fallback.TARGET
-            signed = SignedRequest(method, raw_path, raw_query, fields)
+        except Exception as error:  # noqa: BLE001 - the application repeats the request
+            return self._fall_back(error)
+        if resolved is None:
+            return Fallback.TARGET
+        signed = SignedRequest(method, raw_path, raw_query, fields)
+        request = _Request(signed, resolved, key, peer, started_s, clock.wall_ms())
+        if self._barriers is None or self._has_lease():
+            return self._serve(request, date_line, write, None, entry)
+        if (ticket := self._queue.try_enter(started_s)) is None:
+            return Fallback.ADMISSION
+        waiting = _WaitingRead(self._serve, request, self._queue, ticket, started_s)
+        self._barriers.join(waiting.end_wait, started_s)
+        return waiting
+
+    def _serve(
+        self,
+        request: _Request,
+        date_line: bytes,
+        write: Callable[[bytes], None],
+        ticket: Ticket | None,
+        entry: CachedResponse | None = None,
+    ) -> Fallback | None:
+        """Authenticates and serves a read for which the index is up to date."""
+        if self._clock_jump_ms():
+            return Fallback.CLOCK
+        context, signed, resolved, key = self._context, request.signed, request.target, request.key
+        method, raw_path, raw_query = signed.method, signed.raw_path, signed.raw_query
+        fields, peer, received_ms = signed.headers, request.peer, request.received_ms
+        if ticket is not None:
+            entry = self._cache.get(key)
+        try:
             host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
             authenticated = authenticate(context, signed, received_ms, host_bucket)
             requester, query = authenticated.requester, _PLAIN_QUERIES[raw_query]
@@ -176,15 +240,18 @@ class ImmediateReads:
             ):
                 if entry is not None:
                     self._cache.discard(key)
-                    if self._is_index_cold():
-                        return Fallback.COLD_PAGE
+                if self._is_index_cold():
+                    return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read)
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
         request_id = next(self._request_ids)
         write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
-        self._queue.count_immediate(requester.share_name, started_s)
-        duration_s = clock.monotonic_s() - started_s
+        if ticket is None:
+            self._queue.count_immediate(requester.share_name, request.started_s)
+        else:
+            self._queue.identify(ticket, requester.share_name)
+        duration_s = context.clock.monotonic_s() - request.started_s
         self._observer.finished(
             RequestReport(
                 finished_ms=received_ms + int(duration_s * 1000),
@@ -193,7 +260,7 @@ class ImmediateReads:
                 access_key_id=authenticated.access_key_id,
                 operation=entry.operation,
                 method=method,
-                target=(target if raw_query else raw_path).decode("latin-1"),
+                target=(raw_path + b"?" + raw_query if raw_query else raw_path).decode("latin-1"),
                 status=entry.status,
                 error_code="",
                 request_bytes=0,

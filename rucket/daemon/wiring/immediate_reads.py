@@ -22,7 +22,9 @@ def build_immediate_reads(
     index = parts.context.index
     if not isinstance(index, CachingIndexReader):
         return None
-    has_lease = (lambda: True) if parts.context.cluster is None else parts.commits.has_lease
     return application.immediate_reads(
-        index.recording_reader(), render_response_head, has_lease, GUARDED_CLOCK.jump_ms
+        index.recording_reader(),
+        render_response_head,
+        parts.commits.has_lease,
+        GUARDED_CLOCK.jump_ms,
     )

@@ -11,7 +11,9 @@ The socket is read only while the next headers or more body data are needed. Pip
 in `_pending`, which is bounded. Source: RFC 9112 §9.
 
 A GET or HEAD that arrives alone and in one piece is first offered to the `ImmediateResponder`. If
-that sends the response, the connection stays in WAITING and its task does not wake up.
+that sends the response, the connection stays in WAITING and its task does not wake up. While the
+responder waits for a read barrier, the request stays in `_pending`. If anything wakes the task in
+the meantime, such as a pipelined request, the task takes the request over.
 """
 
 from __future__ import annotations
@@ -45,6 +47,7 @@ from rucket.net.http.response_head import (
 from rucket.net.http.unread_input import has_unread_input
 from rucket.ports.asgi import (
     CIPHER_SUITE,
+    ENDED_BARRIER,
     FALLBACK,
     IS_OVER_CONNECTION_LIMIT,
     KEEP_HEAD_OPEN,
@@ -52,6 +55,7 @@ from rucket.ports.asgi import (
     ClientGoneError,
     Fallback,
     Peer,
+    WaitingRead,
 )
 
 if TYPE_CHECKING:
@@ -154,6 +158,8 @@ class Connection(asyncio.BufferedProtocol):
         self._head: RequestHead | None = None
         self._parsed_head: RequestHead | None = None  # of the request at the start of `_pending`
         self._fallback: Fallback | None = None  # of the same request
+        self._waiting_read: WaitingRead | None = None  # of the same request
+        self._ended_barrier: WaitingRead | None = None  # of the same request
         self._peer: Peer | None = None
         self._read_waiter: asyncio.Future[None] | None = None  # resolved when data arrives
         self._write_waiter: asyncio.Future[None] | None = None  # resolved when writing can resume
@@ -235,7 +241,7 @@ class Connection(asyncio.BufferedProtocol):
         self._wake()
 
     def _respond_immediately(self, size_bytes: int) -> bool:
-        """Offers the shared buffer to the `ImmediateResponder`. Returns whether it responded."""
+        """Offers the shared buffer to the `ImmediateResponder`. Returns whether it was accepted."""
         owner = self._owner
         responder, limits = owner.immediate_responder, owner.limits
         if (
@@ -257,7 +263,7 @@ class Connection(asyncio.BufferedProtocol):
         if head.has_body or not head.keeps_alive or head.is_http_1_0 or owner.is_over_limit(self):
             self._parsed_head = head
             return False
-        self._fallback = responder.respond(
+        outcome = responder.respond(
             head.method,
             head.target,
             head.headers,
@@ -265,11 +271,36 @@ class Connection(asyncio.BufferedProtocol):
             owner.date.line,
             self._transport.write,
         )
-        if self._fallback is not None:
-            self._parsed_head = head
+        if outcome is None:
+            self._deadline_s = self._loop.time() + limits.head_timeout_s
+            return True
+        self._parsed_head = head
+        if isinstance(outcome, Fallback):
+            self._fallback = outcome
             return False
-        self._deadline_s = self._loop.time() + limits.head_timeout_s
+        self._pending += data
+        self._waiting_read, outcome.on_ready = outcome, self._respond_after_barrier
+        self._deadline_s = _NEVER_S  # The barrier has its own timeout.
         return True
+
+    def _respond_after_barrier(self, read: WaitingRead) -> None:
+        if read is not self._waiting_read:
+            return  # The task has taken the request over.
+        self._waiting_read = None
+        if self._keeps_alive and not self._transport.is_closing():
+            try:
+                self._fallback = read.respond(self._owner.date.line, self._transport.write)
+            except Exception:  # The other reads of the barrier still need their responses.
+                _logger.exception("closing a connection after an unexpected error")
+                self._transport.abort()
+                return
+            if self._fallback is None:
+                self._pending.clear()
+                self._parsed_head = None
+                self._deadline_s = self._loop.time() + self._owner.limits.head_timeout_s
+                return
+        self._ended_barrier = read
+        self._wake()
 
     def _peer_of(self, head: RequestHead) -> Peer:
         scope = self._scope(head)
@@ -461,6 +492,8 @@ class Connection(asyncio.BufferedProtocol):
         scope = self._scope(head)
         if self._owner.immediate_responder is not None:
             scope[FALLBACK], self._fallback = self._fallback or Fallback.CONNECTION, None
+            scope[ENDED_BARRIER] = self._ended_barrier
+            self._waiting_read = self._ended_barrier = None
         await self._owner.application(scope, self._receive, self._send)
         if not response.is_complete:
             if (
@@ -671,6 +704,7 @@ class Connection(asyncio.BufferedProtocol):
             self._read_waiter = None
 
     def _wake(self) -> None:
+        self._waiting_read = None
         _resolve(self._read_waiter)
 
 

@@ -14,6 +14,7 @@ from rucket.wire import immediate_reads
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.s3.isolated_reads import NEUTRAL_HEADERS, IsolatedReads
 from rucket.wire.sigv4.signer import SigningCredentials
+from tests.unit.cluster_fakes import FakeCluster
 from tests.unit.fakes import ALICE, BOB, SETTINGS
 from tests.unit.wire.key_callers import Caller
 from tests.unit.wire.twin_gateways import AS_ALICE, PROXY, Read, Twins
@@ -97,7 +98,8 @@ class History:
             self.replace_service_key: 2,
             self.step_clock: 6,
         }
-        for _ in range(step_count):
+        for step in range(step_count):
+            self.twins.caching.has_lease = step % 3 > 0
             await self.random.choices(list(changes), list(changes.values()))[0]()
             await self.read_some()
 
@@ -257,7 +259,7 @@ class History:
 
 async def run_history(seed, step_count):
     settings = replace(SETTINGS, archive_classes=frozenset({"GLACIER"}), restore_s=120)
-    async with Twins(settings) as twins:
+    async with Twins(settings, cluster=FakeCluster()) as twins:
         history = History(twins, seed)
         await history.run(step_count)
     return history

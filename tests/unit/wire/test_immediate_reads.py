@@ -127,17 +127,6 @@ async def test_a_public_object_is_cached_only_for_the_allowed_addresses():
         assert await twins.read(replace(read, address="10.0.0.2")) == 403
 
 
-async def test_without_a_lease_the_application_serves_a_cached_read():
-    async with Twins() as twins:
-        await _fill(twins)
-        await twins.cache(READ)
-
-        twins.caching.is_allowed = False
-        assert await _ways(twins, READ) == ["application"]
-        twins.caching.is_allowed = True
-        assert await _ways(twins, READ) == ["cache"]
-
-
 async def test_a_row_that_is_about_to_change_is_not_served_immediately():
     async with Twins() as twins:
         await _fill(twins)

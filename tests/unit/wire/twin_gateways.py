@@ -67,6 +67,8 @@ class _Transport(asyncio.Transport):
     def can_write_eof(self):
         return False
 
+    is_closing = can_write_eof
+
     def abort(self):
         self._written += b"aborted"
 
@@ -93,11 +95,10 @@ class Gateway:
     Attributes:
         served_by: ``application``, ``operation`` or ``cache``, for the last request.
         fallback: why the application served the last request.
-        is_allowed: stands for the read lease.
     """
 
     def __init__(self, context, *, is_immediate):
-        self.context, self.is_allowed, self.served_by = context, True, ""
+        self.context, self.has_lease, self.served_by = context, True, ""
         self.reports, self.written = asyncio.Queue(), bytearray()
         self.application = make_app(context, self)
         self.server = HttpServer(self._serve, refuse, LIMITS, context.clock, context.upload_memory)
@@ -105,7 +106,7 @@ class Gateway:
         self._index = _CountingIndex(context.index.recording_reader() if is_immediate else None)
         if is_immediate:
             self.server.immediate_responder = self.application.immediate_reads(
-                self._index, render_response_head, lambda: self.is_allowed, lambda: self.jump_ms
+                self._index, render_response_head, lambda: self.has_lease, lambda: self.jump_ms
             )
 
     @property
@@ -164,16 +165,16 @@ class Gateway:
 
 
 class Twins:
-    """The two gateways. Writes use the gateway without caches."""
+    """The two gateways. Writes use the gateway without caches, and only the other gets `ports`."""
 
-    def __init__(self, settings=SETTINGS, offloading_index=None):
+    def __init__(self, settings=SETTINGS, **ports):
         node, self.row_versions = Node(settings), RowVersions(bytearray(SIZE_BYTES))
         self.clock = node.clock
         self.index = ChangeTrackingIndex(node.index, self.row_versions)
         self.context = replace(node.gateway, commits=FakeCommits(self.index, self.clock))
         self.plain = Gateway(self.context, is_immediate=False)
         cached = replace(self.context, index=CachingIndexReader(node.index, self.row_versions))
-        cached = replace(cached, offloading_index=offloading_index)
+        cached = replace(cached, **ports)
         self.caching = Gateway(cached, is_immediate=True)
 
     async def __aenter__(self):

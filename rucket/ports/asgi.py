@@ -95,6 +95,7 @@ class Fallback(StrEnum):
     CLOCK = auto()
     COLD_PAGE = auto()
     CHANGED = auto()
+    REGION = auto()
     BLOB = auto()
     UNTRACKED = auto()
     ERROR = auto()

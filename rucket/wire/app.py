@@ -38,7 +38,7 @@ from rucket.ports.asgi import (
     ClientGoneError,
     Fallback,
 )
-from rucket.service.geo.requests.placement import placement_of
+from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
@@ -197,10 +197,9 @@ class S3Application:
     ) -> ImmediateReads | None:
         """Returns a responder for small reads that shares this application's admission control.
 
-        Returns None if reads may be forwarded to other regions or get an audit record. See
-        `ImmediateReads` for the arguments.
+        Returns None if reads get an audit record. See `ImmediateReads` for the arguments.
         """
-        if self._context.peer_regions or (self._audit is not None and self._audit.records_reads):
+        if self._audit is not None and self._audit.records_reads:
             return None
         return ImmediateReads(
             self._context, self._queue, self._observer, index, render_head, has_lease, clock_jump_ms
@@ -358,10 +357,7 @@ class S3Application:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
             return self._context.settings.offers_local_reads and not is_iam_request(exchange)
-        if not bucket_name or not self._context.peer_regions:
-            return False
-        bucket = self._context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
-        return bucket is not None and placement_of(bucket).consistency == "Local"
+        return allows_stale_reads(self._context, bucket_name)
 
     async def _admit_under_contention(self, exchange: Exchange) -> None:
         """Waits for the request's turn, or raises SlowDown."""

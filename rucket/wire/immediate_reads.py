@@ -30,6 +30,7 @@ import msgspec
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.asgi import Fallback, HeaderPairs
 from rucket.ports.index import ColdPageError, UntrackedReadError
+from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
 from rucket.wire.minio import api as minio
@@ -192,18 +193,23 @@ class ImmediateReads:
             return Fallback.COLD_PAGE
         try:
             resolved = self._resolve(raw_path, fields) if entry is None else entry.target
+            if resolved is None:
+                return Fallback.TARGET
+            barriers = self._barriers
+            if barriers and (
+                self._has_lease() or allows_stale_reads(self._context, resolved.bucket)
+            ):
+                barriers = None
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
-        if resolved is None:
-            return Fallback.TARGET
         signed = SignedRequest(method, raw_path, raw_query, fields)
         request = _Request(signed, resolved, key, peer, started_s, clock.wall_ms())
-        if self._barriers is None or self._has_lease():
+        if barriers is None:
             return self._serve(request, date_line, write, None, entry)
         if (ticket := self._queue.try_enter(started_s)) is None:
             return Fallback.ADMISSION
         waiting = _WaitingRead(self._serve, request, self._queue, ticket, started_s)
-        self._barriers.join(waiting.end_wait, started_s)
+        barriers.join(waiting.end_wait, started_s)
         return waiting
 
     def _serve(

@@ -31,6 +31,8 @@ _RAW_USERS = {
     "rucket/ports/index.py",
     "rucket/state/inspection/row_contents.py",
     "rucket/store/backups/row_chunks.py",
+    "rucket/store/index/caching_reader.py",
+    "rucket/store/index/change_tracking.py",
 }
 
 

@@ -9,8 +9,8 @@ Every cached row that a `read` uses was loaded before the `read` began and is st
 rows therefore form a consistent snapshot as of the start of the `read`. After any cache miss, the
 whole `read` is repeated on a real snapshot.
 
-The absence of a row is cached only for `Table.META`, whose keys do not come from clients. In other
-tables, requests for unknown keys could evict the useful rows.
+The absence of a row is cached only for `_TABLES_WITH_CACHED_ABSENCE`, whose keys clients cannot
+invent. In other tables, requests for unknown keys could evict the useful rows.
 """
 
 from __future__ import annotations
@@ -38,6 +38,8 @@ _ROW_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
 
 _OVERHEAD_BYTES: Final = 400
 """Python's memory overhead per cached row."""
+
+_TABLES_WITH_CACHED_ABSENCE: Final = frozenset({Table.META, Table.STREAMS})
 
 _Entry: TypeAlias = tuple[int, int, bytes | None, bytes | None]
 """A cached row, as a tuple of four fields. The first is the position of the shared counter that
@@ -174,7 +176,7 @@ class _CachingSnapshot:
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
         value = self._snapshot.get(table, key)
-        if table in CACHED_TABLES and (value is not None or table is Table.META):
+        if table in CACHED_TABLES and (value is not None or table in _TABLES_WITH_CACHED_ABSENCE):
             self._rows.add(table, key, (group_of(table, key), self._newest, value, None))
         return value
 
@@ -254,7 +256,7 @@ class _RecordingReader(RecordingReader):
         else:
             value, attachment = self._index.get_all(table, (key,))[0], None
         row = group_of(table, key), newest, value, attachment
-        if value is not None or table is Table.META:
+        if value is not None or table in _TABLES_WITH_CACHED_ABSENCE:
             self._rows.add(table, key, row)
             self.has_loaded_rows = True
         return row

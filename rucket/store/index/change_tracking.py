@@ -22,6 +22,7 @@ CACHED_TABLES: Final = frozenset(
         Table.USERS,
         Table.ACCESS_KEYS,
         Table.USER_ATTRIBUTES,
+        Table.STREAMS,
     }
 )
 

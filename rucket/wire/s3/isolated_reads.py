@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, cast
 import msgspec
 
 from rucket.ports.asgi import Fallback
+from rucket.service.geo.requests.placement import is_read_here_first
+from rucket.state.rows import find_bucket
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request
 from rucket.wire.s3.protocol.request_conditions import RequestConditions
@@ -102,6 +104,7 @@ class IsolatedReads:
     def __init__(self, context: ServiceContext, index: RecordingReader) -> None:
         self._index = index
         self._region = context.settings.region
+        self._has_peer_regions = bool(context.peer_regions)
         self._context = cast("ServiceContext", _IsolatedContext(context, index))
         self._read: PlainRead | None = None
         self._visible: S3Request | None = None
@@ -135,6 +138,10 @@ class IsolatedReads:
             read_condition=self._read_condition,
         )
         index.begin()
+        if self._has_peer_regions:
+            bucket = index.read(lambda snapshot: find_bucket(snapshot, request.bucket or ""))
+            if bucket is not None and not is_read_here_first(self._context.settings, bucket):
+                raise NotIsolatedError(Fallback.REGION)
         work = cast("Coroutine[object, None, S3Response]", route.run(request, self._context))
         try:
             work.send(None)

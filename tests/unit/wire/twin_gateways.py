@@ -167,11 +167,12 @@ class Gateway:
 class Twins:
     """The two gateways. Writes use the gateway without caches, and only the other gets `ports`."""
 
-    def __init__(self, settings=SETTINGS, **ports):
+    def __init__(self, settings=SETTINGS, peer_regions=(), **ports):
         node, self.row_versions = Node(settings), RowVersions(bytearray(SIZE_BYTES))
         self.clock = node.clock
         self.index = ChangeTrackingIndex(node.index, self.row_versions)
         self.context = replace(node.gateway, commits=FakeCommits(self.index, self.clock))
+        self.context = replace(self.context, peer_regions=dict(peer_regions))
         self.plain = Gateway(self.context, is_immediate=False)
         cached = replace(self.context, index=CachingIndexReader(node.index, self.row_versions))
         cached = replace(cached, **ports)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.buckets.configurations import PLACEMENT, BucketPlacement, find_configuration
+from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.context import ServiceSettings
+    from rucket.service.context import ServiceContext, ServiceSettings
 
 DEFAULT_PLACEMENT: Final = BucketPlacement()
 
@@ -34,3 +35,16 @@ def is_home_region(settings: ServiceSettings, bucket: BucketInfo) -> bool:
     This is always true in a single-region deployment.
     """
     return not settings.other_regions or home_of(settings, bucket) == settings.region
+
+
+def is_read_here_first(settings: ServiceSettings, bucket: BucketInfo) -> bool:
+    """Returns whether this region serves the objects that it has, without asking another region."""
+    return placement_of(bucket).reads != "HomeRegion" or is_home_region(settings, bucket)
+
+
+def allows_stale_reads(context: ServiceContext, bucket_name: str | None) -> bool:
+    """Returns whether a bucket's consistency lets a node serve reads without a read barrier."""
+    if not bucket_name or not context.peer_regions:
+        return False
+    bucket = context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
+    return bucket is not None and placement_of(bucket).consistency == "Local"

@@ -33,7 +33,7 @@ from rucket.model.names import check_object_key
 from rucket.ports.asgi import IS_FORWARDED
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.requests.coordination import coordinator_of
-from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.placement import home_of, is_read_here_first, placement_of
 from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
@@ -136,7 +136,7 @@ async def _read(
     if reads == "Nearest" or (reads == "HomeRegion" and home == context.settings.region):
         return await route.run(request, context)
     ref = _requested_object(request)
-    if reads == "HomeRegion":
+    if not is_read_here_first(context.settings, bucket):
         is_ahead = await context.index.look_up(
             lambda snapshot: may_lack_changes(snapshot, home, bucket, ref)
         )

@@ -112,9 +112,9 @@ if TYPE_CHECKING:
     from rucket.ports.index import RecordingReader
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
-    from rucket.wire.immediate_reads import RenderHead
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit
+    from rucket.wire.s3.response_rendering import RenderHead
     from rucket.wire.sigv4.signature import SigningContext
 
 _DISCARDED_WHEN_SHEDDING_BYTES_MAX = 1024 * 1024

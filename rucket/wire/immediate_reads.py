@@ -21,14 +21,13 @@ from __future__ import annotations
 
 import base64
 import logging
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 from weakref import ref
 
 import msgspec
 
 from rucket.model.errors import OperatingError, S3Error
-from rucket.ports.asgi import Fallback, HeaderPairs
+from rucket.ports.asgi import Fallback
 from rucket.ports.index import ColdPageError, UntrackedReadError
 from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.wire.admin.api import ADMIN_BUCKETS
@@ -36,10 +35,7 @@ from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve
 from rucket.wire.minio import api as minio
 from rucket.wire.s3.authentication import authenticate
 from rucket.wire.s3.exchange import (
-    REQUEST_ID,
-    add_content_length,
     decode_headers,
-    encode_response_headers,
 )
 from rucket.wire.s3.isolated_reads import (
     NEUTRAL_HEADERS,
@@ -51,24 +47,23 @@ from rucket.wire.s3.isolated_reads import (
 from rucket.wire.s3.protocol.request_observer import RequestReport
 from rucket.wire.s3.request_ids import request_ids
 from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
+from rucket.wire.s3.response_rendering import RenderHead, ResponseRenderer
 from rucket.wire.s3.routing import find_route
 from rucket.wire.s3.s3_control import is_s3_control
 from rucket.wire.s3.shared_barriers import SharedBarriers
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-    from rucket.ports.asgi import Peer, WaitingRead
+    from rucket.ports.asgi import HeaderPairs, Peer, WaitingRead
     from rucket.ports.index import RecordingReader
     from rucket.service.context import ServiceContext
     from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
     from rucket.wire.http.request_target import RequestTarget
+    from rucket.wire.s3.protocol.operation import Route
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from rucket.wire.s3.response_cache import CacheKey
-
-RenderHead: TypeAlias = Callable[[int, HeaderPairs, bytes], bytes]
-"""Serializes a status, the headers and the date line, which directly follows the status line."""
 
 SKIPPED_COUNT_MAX: Final = 60
 """After a failed attempt, up to this many uncached reads go straight to the application.
@@ -82,7 +77,6 @@ _PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=Get
 
 _RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
 _BODY_BYTES_MAX: Final = 64 * 1024
-_REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
 
 _logger = logging.getLogger(__name__)
 
@@ -145,7 +139,6 @@ class ImmediateReads:
         self._queue = queue
         self._observer = observer
         self._index = index
-        self._render_head = render_head
         self._has_lease = has_lease
         self._clock_jump_ms = clock_jump_ms
         self._has_logged_bug = False
@@ -154,8 +147,9 @@ class ImmediateReads:
         cluster = context.cluster
         self._barriers = None if cluster is None else SharedBarriers(cluster, context.tasks)
         self._cache = ResponseCache()
-        self._region = context.settings.region.encode()
-        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        self._renderer = ResponseRenderer(render_head, host_id, context.settings.region)
+        self._routes: dict[tuple[str, bytes], Route] = {}
         self._request_ids = request_ids(context.random)
         self._backoff_count = self._left_to_skip = 0
 
@@ -248,7 +242,7 @@ class ImmediateReads:
                     self._cache.discard(key)
                 if self._is_index_cold():
                     return Fallback.COLD_PAGE
-                entry = self._run_operation(key, read)
+                entry = self._run_operation(key, read, raw_query)
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
         request_id = next(self._request_ids)
@@ -313,18 +307,16 @@ class ImmediateReads:
             return None
         return target
 
-    def _run_operation(self, key: CacheKey, read: PlainRead) -> CachedResponse:
+    def _run_operation(self, key: CacheKey, read: PlainRead, raw_query: bytes) -> CachedResponse:
         """Runs the operation and renders its response. See `IsolatedReads.run` for the errors."""
-        route = find_route(read.method, read.target, read.query, read.headers)
+        if (route := self._routes.get((read.method, raw_query))) is None:
+            route = find_route(read.method, read.target, read.query, {})  # The headers are neutral.
+            self._routes[read.method, raw_query] = route
         result = self._isolated.run(route, read)
         response, body = result.response, result.response.body
         if not isinstance(body, bytes) or len(body) > _BODY_BYTES_MAX:
             raise NotIsolatedError(Fallback.BLOB)
-        headers = encode_response_headers(response, "", self._host_id, self._region)
-        add_content_length(headers, response.status, len(body))
-        rendered = self._render_head(response.status, headers, b"")
-        date_at = rendered.index(b"\n") + 1
-        request_id_at = rendered.rindex(_REQUEST_ID_LINE) + len(_REQUEST_ID_LINE)
+        status_line, head, tail = self._renderer.render(response, body)
         entry = CachedResponse(
             ref(read.requester),
             result.rows,
@@ -332,9 +324,9 @@ class ImmediateReads:
             read.target,
             route.name,
             response.status,
-            rendered[:date_at],
-            rendered[date_at:request_id_at],
-            rendered[request_id_at:] + body,
+            status_line,
+            head,
+            tail,
             response.headers,
             len(body),
         )

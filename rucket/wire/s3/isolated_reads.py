@@ -45,6 +45,7 @@ NEUTRAL_HEADERS: Final = frozenset(
     """
     authorization date x-amz-content-sha256 x-amz-date x-amz-security-token
     amz-sdk-invocation-id amz-sdk-request amz-sdk-retry x-amz-te x-amz-user-agent user-agent
+    content-length content-type x-amz-api-version
     accept accept-encoding accept-language cache-control connection cookie dnt pragma priority
     referer sec-ch-ua sec-ch-ua-mobile sec-ch-ua-platform sec-fetch-dest sec-fetch-mode
     sec-fetch-site sec-fetch-user upgrade-insecure-requests
@@ -53,7 +54,10 @@ NEUTRAL_HEADERS: Final = frozenset(
     traceparent tracestate x-amzn-trace-id
     """.split()
 )
-"""The headers that can affect a read only through its authentication or a policy condition."""
+"""The headers that can affect a read only through its authentication or a policy condition.
+
+Some SDKs describe the empty body of a GET. A request that has a body is never a plain read.
+"""
 
 
 class NotIsolatedError(Exception):

@@ -38,7 +38,8 @@ EXTRA_HEADERS = [
     {"referer": "good"},
     {"x-forwarded-for": "10.0.0.1", "x-forwarded-proto": "https"},
     {"x-forwarded-for": "10.0.0.2"},
-    dict.fromkeys(sorted(NEUTRAL_HEADERS - SIGNING_HEADERS), "x"),
+    dict.fromkeys(sorted(NEUTRAL_HEADERS - SIGNING_HEADERS), "0"),
+    {"x-amz-checksum-mode": "ENABLED", "range": "bytes=0-9"},
 ]
 OBJECT_HEADERS = [
     {},

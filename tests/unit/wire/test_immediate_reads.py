@@ -2,9 +2,11 @@
 
 import asyncio
 import base64
+import hashlib
 import hmac
 import json
 import tracemalloc
+import zlib
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -17,8 +19,10 @@ from rucket.state.rows import find_bucket, object_row_key
 from rucket.wire import immediate_reads
 from rucket.wire.app import make_app
 from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.request_audit import RequestAudit
 from rucket.wire.s3.response_cache import ResponseCache
+from rucket.wire.s3.response_rendering import ResponseRenderer
 from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.net.http.serving import LIMITS
 from tests.unit.wire.twin_gateways import Read, Twins
@@ -299,3 +303,44 @@ async def test_clients_cannot_grow_the_cache_beyond_its_limit(padding, monkeypat
             tracemalloc.stop()
 
     assert 0 < freed_bytes < limit_bytes
+
+
+_CRC32 = base64.b64encode(zlib.crc32(b"first").to_bytes(4)).decode()
+_SHA256 = base64.b64encode(hashlib.sha256(b"first").digest()).decode()
+_STORED_HEADERS = [
+    {"x-amz-checksum-crc32": _CRC32, "x-amz-meta-mtime": "1.5", "content-type": "text/plain"},
+    {"x-amz-checksum-sha256": _SHA256, "cache-control": "max-age=1", "content-encoding": "gzip"},
+    {"x-amz-meta-content-length": "7", "x-amz-meta-empty": "", "x-amz-tagging": "a=b"},
+    {"x-amz-meta-name": "caf\xc3\xa9", "content-disposition": "inline; filename=caf\xc3\xa9"},
+]
+_SENT_HEADERS = [
+    {"x-amz-checksum-mode": "ENABLED", "amz-sdk-request": "attempt=1"},
+    {"x-amz-checksum-mode": "ENABLED", "range": "bytes=1-2"},
+    {"content-type": "application/xml", "content-length": "0", "x-amz-api-version": "2006-03-01"},
+    {"if-none-match": "*"},
+]
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled", "Suspended"])
+@pytest.mark.parametrize("stored", _STORED_HEADERS)
+async def test_the_objects_and_requests_of_sdks_take_the_fast_path(stored, versioning):
+    async with Twins() as twins:
+        await _fill(twins)
+        if versioning:
+            status = f"<Status>{versioning}</Status>"
+            document = f"<VersioningConfiguration>{status}</VersioningConfiguration>"
+            assert (await twins.write("PUT", "/bucket?versioning", document.encode())).status == 200
+        assert (await twins.write("PUT", READ.target, b"first", stored)).status == 200
+
+        for headers in _SENT_HEADERS:
+            for method, query in (("GET", ""), ("GET", "?x-id=GetObject"), ("HEAD", "")):
+                read = Read(READ.target + query, method=method, headers=headers)
+                assert await _ways(twins, read) == ["operation"]
+
+
+@pytest.mark.parametrize("value", ["a\rb", "a\nb", "a\r\nb: c"])
+def test_a_line_break_in_a_header_is_never_rendered(value):
+    renderer = ResponseRenderer(render_response_head, "host", "region")
+
+    with pytest.raises(ValueError, match="line break"):
+        renderer.render(S3Response(200, [("name", value)]), b"")

@@ -26,7 +26,12 @@ if TYPE_CHECKING:
 RELEASES = ("6bf55c4", "483398b")
 """The baselines, oldest first. When you add a kind of request, add a commit that measures it."""
 
-RECORDED = {"Cached GET": 123.0, "Cached GET, guarded": 136.0, "Uncached immediate GET": 285.0}
+RECORDED = {
+    "Cached GET": 123.0,
+    "Cached GET, guarded": 136.0,
+    "Uncached immediate GET": 262.0,
+    "Uncached immediate HEAD, guarded": 291.0,
+}
 """The baselines of the requests that no release measures yet."""
 
 _ROOT = Path(__file__).parents[2]

@@ -30,7 +30,7 @@ from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.devices.node_devices import prepare_node_devices
-from rucket.ports.asgi import Application, ImmediateResponder, Message, Peer, Scope
+from rucket.ports.asgi import Application, Fallback, ImmediateResponder, Message, Peer, Scope
 from rucket.ports.index import Index
 from rucket.service.context import ServiceContext
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
@@ -114,6 +114,13 @@ def cases(bodies: dict[int, bytes], scale: float) -> list[Case]:
             is_immediate=True,
             rewrites_objects=True,
         ),
+        Case(
+            "Uncached immediate HEAD, guarded",
+            500,
+            lambda number: ("HEAD", f"/guarded/fresh/{number}", b""),
+            is_immediate=True,
+            rewrites_objects=True,
+        ),
         Case("GET 64 KiB", 1000, read("GET", f"/bucket/{64 * KIB}")),
         Case("GET 1 MiB", 200, read("GET", f"/bucket/{MIB}")),
         Case("PUT 1 KiB", 1500, put(KIB)),
@@ -175,7 +182,10 @@ class Client:
     async def send_immediate(self, scope: Scope, _: bytes) -> None:
         assert self.responder is not None
         request = scope["method"], scope["raw_path"], scope["headers"]
-        if fallback := self.responder.respond(*request, PEER, b"date: today", [].append):
+        fallback = self.responder.respond(*request, PEER, b"date: today", [].append)
+        if fallback is Fallback.COLD_PAGE:  # The kernel can evict a page at any time.
+            await self.send(scope, b"")
+        elif fallback:
             raise UnexpectedAnswerError(f"{scope['path']} was left to the application: {fallback}")
 
     async def request(self, method: str, target: str, body: bytes = b"") -> None:
@@ -231,7 +241,7 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
     try:
         assert parts.context.offloading_index is not None
         client = Client(make_app(parts.context, recorder), parts.context.offloading_index.is_needed)
-        # Any disk read would otherwise pass the uncached reads of five seconds to the application.
+        # Without RWF_NOWAIT, any disk read would pass five seconds of reads to the application.
         warm_application = make_app(replace(parts.context, offloading_index=None), recorder)
         client.responder = build_immediate_reads(parts, warm_application)
         yield client, parts.context, node.index

@@ -104,12 +104,13 @@ class Fallback(StrEnum):
 
 
 class WaitingRead(Protocol):
-    """A request that the `ImmediateResponder` can serve only after a read barrier.
+    """A request that the `ImmediateResponder` can serve only after a read barrier or a disk read.
 
+    After either wait, the request needs no further barrier.
     The server may pass the request to the application at any time instead.
 
     Attributes:
-        on_ready: set by the server, and called once when the barrier has ended. It must not raise.
+        on_ready: set by the server, and called once when the wait has ended. It must not raise.
         started_s: the request's arrival on the monotonic clock.
         error: the reason why the barrier has failed.
     """
@@ -118,7 +119,9 @@ class WaitingRead(Protocol):
     started_s: float
     error: Exception | None
 
-    def respond(self, date_line: bytes, write: Callable[[bytes], None]) -> Fallback | None:
+    def respond(
+        self, date_line: bytes, write: Callable[[bytes], None]
+    ) -> Fallback | WaitingRead | None:
         """Like `ImmediateResponder.respond`. Only `on_ready` may call this method."""
         ...
 

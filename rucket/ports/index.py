@@ -241,7 +241,13 @@ class Transaction(Snapshot, Protocol):
 
 
 class ColdPageError(Exception):
-    """A lookup needs a page that is not in memory. Repeat the lookup in a worker thread."""
+    """A lookup needs a page that is not in memory. Repeat the lookup in a worker thread.
+
+    Attributes:
+        lookup: Reads the row again. Only a `RecordingReader` sets it.
+    """
+
+    lookup: Callable[[Snapshot], object] | None = None
 
 
 class IndexReader(Protocol):

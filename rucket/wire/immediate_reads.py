@@ -6,7 +6,8 @@
        │       │        │           │        └─ run the operation in isolation ───┘
        └───────┴────────┴───────────┴──────────────────┴──> the application serves the request
 
-Only a cluster node without a lease needs the barrier (`rucket.wire.s3.shared_barriers`).
+Only a cluster node without a lease needs the barrier (`rucket.wire.s3.shared_barriers`). If the
+operation needs an index page from disk, a thread loads the row, and the operation runs once more.
 
 This module decides nothing about permissions. It calls the application's authentication for every
 request, and the application's operation for every response that it has not cached. It sends only
@@ -21,6 +22,7 @@ from __future__ import annotations
 
 import base64
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from weakref import ref
 
@@ -57,10 +59,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.ports.asgi import HeaderPairs, Peer, WaitingRead
-    from rucket.ports.index import RecordingReader
+    from rucket.ports.index import OffloadingReader, RecordingReader, Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
     from rucket.wire.http.request_target import RequestTarget
+    from rucket.wire.s3.authentication import Authenticated
     from rucket.wire.s3.protocol.operation import Route
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from rucket.wire.s3.response_cache import CacheKey
@@ -81,8 +84,12 @@ _BODY_BYTES_MAX: Final = 64 * 1024
 _logger = logging.getLogger(__name__)
 
 
-class _Request(msgspec.Struct, frozen=True):
-    """A plain read that has not been authenticated yet."""
+class _Request(msgspec.Struct):
+    """A plain read.
+
+    Attributes:
+        authenticated: set by the first attempt to serve the read, and never before its barrier.
+    """
 
     signed: SignedRequest
     target: RequestTarget
@@ -90,12 +97,15 @@ class _Request(msgspec.Struct, frozen=True):
     peer: Peer
     started_s: float
     received_ms: int
+    authenticated: Authenticated | None = None
 
 
 class _WaitingRead(msgspec.Struct):
     """Implements `WaitingRead`. The request counts as in flight while it waits."""
 
-    serve: Callable[[_Request, bytes, Callable[[bytes], None], Ticket], Fallback | None]
+    serve: Callable[
+        [_Request, bytes, Callable[[bytes], None], Ticket], Fallback | WaitingRead | None
+    ]
     request: _Request
     queue: AdmissionQueue
     ticket: Ticket
@@ -109,7 +119,9 @@ class _WaitingRead(msgspec.Struct):
             self.on_ready(self)
         self.queue.leave(self.ticket)
 
-    def respond(self, date_line: bytes, write: Callable[[bytes], None]) -> Fallback | None:
+    def respond(
+        self, date_line: bytes, write: Callable[[bytes], None]
+    ) -> Fallback | WaitingRead | None:
         if self.error is not None:
             return Fallback.BARRIER
         return self.serve(self.request, date_line, write, self.ticket)
@@ -213,7 +225,7 @@ class ImmediateReads:
         write: Callable[[bytes], None],
         ticket: Ticket | None,
         entry: CachedResponse | None = None,
-    ) -> Fallback | None:
+    ) -> Fallback | WaitingRead | None:
         """Authenticates and serves a read for which the index is up to date."""
         if self._clock_jump_ms():
             return Fallback.CLOCK
@@ -222,9 +234,12 @@ class ImmediateReads:
         fields, peer, received_ms = signed.headers, request.peer, request.received_ms
         if ticket is not None:
             entry = self._cache.get(key)
+        is_first_attempt = request.authenticated is None
         try:
-            host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
-            authenticated = authenticate(context, signed, received_ms, host_bucket)
+            if (authenticated := request.authenticated) is None:
+                host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
+                authenticated = authenticate(context, signed, received_ms, host_bucket)
+                request.authenticated = authenticated
             requester, query = authenticated.requester, _PLAIN_QUERIES[raw_query]
             read = PlainRead(
                 method, raw_path, resolved, query, fields, requester, peer, received_ms
@@ -243,6 +258,8 @@ class ImmediateReads:
                 if self._is_index_cold():
                     return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read, raw_query)
+        except ColdPageError as error:
+            return self._wait_for_row(request, error) if is_first_attempt else Fallback.COLD_PAGE
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
         request_id = next(self._request_ids)
@@ -277,6 +294,26 @@ class ImmediateReads:
         )
         return None
 
+    def _wait_for_row(self, request: _Request, error: ColdPageError) -> Fallback | WaitingRead:
+        context, offloading = self._context, self._context.offloading_index
+        if offloading is None or error.lookup is None or request.authenticated is None:
+            return Fallback.COLD_PAGE
+        if (ticket := self._queue.try_enter(context.clock.monotonic_s())) is None:
+            return Fallback.ADMISSION
+        self._queue.identify(ticket, request.authenticated.requester.share_name)
+        waiting = _WaitingRead(self._serve, request, self._queue, ticket, request.started_s)
+        context.tasks.spawn_essential(self._load_row(offloading, error.lookup, waiting), "cold row")
+        return waiting
+
+    async def _load_row(
+        self, index: OffloadingReader, lookup: Callable[[Snapshot], object], waiting: _WaitingRead
+    ) -> None:
+        with suppress(
+            Exception
+        ):  # If the page stays unreadable, the application reports the error.
+            await self._context.tasks.run_blocking(index.read, lookup)
+        waiting.end_wait(None)
+
     def _fall_back(self, error: Exception) -> Fallback:
         """Classifies a failed attempt, and backs off if similar reads are likely to fail too."""
         fallback = _fallback_of(error)
@@ -287,7 +324,7 @@ class ImmediateReads:
                 "Please report this bug. rucket_read_fallbacks_total counts further failures.",
                 exc_info=error,
             )
-        if fallback not in {Fallback.COLD_PAGE, Fallback.CHANGED}:
+        if fallback is not Fallback.CHANGED:
             self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
             self._left_to_skip = self._backoff_count
         return fallback
@@ -340,8 +377,6 @@ def _fallback_of(error: Exception) -> Fallback:
     match error:
         case NotIsolatedError():
             return error.fallback
-        case ColdPageError():
-            return Fallback.COLD_PAGE
         case UntrackedReadError():
             return Fallback.UNTRACKED
         case S3Error() | OperatingError():

@@ -12,8 +12,8 @@ in `_pending`, which is bounded. Source: RFC 9112 §9.
 
 A GET or HEAD that arrives alone and in one piece is first offered to the `ImmediateResponder`. If
 that sends the response, the connection stays in WAITING and its task does not wake up. While the
-responder waits for a read barrier, the request stays in `_pending`. If anything wakes the task in
-the meantime, such as a pipelined request, the task takes the request over.
+responder waits for a read barrier or the disk, the request stays in `_pending`. If anything wakes
+the task in the meantime, such as a pipelined request, the task takes the request over.
 """
 
 from __future__ import annotations
@@ -279,26 +279,30 @@ class Connection(asyncio.BufferedProtocol):
             self._fallback = outcome
             return False
         self._pending += data
-        self._waiting_read, outcome.on_ready = outcome, self._respond_after_barrier
-        self._deadline_s = _NEVER_S  # The barrier has its own timeout.
+        self._waiting_read, outcome.on_ready = outcome, self._respond_after_wait
+        self._deadline_s = _NEVER_S  # The headers have arrived in time.
         return True
 
-    def _respond_after_barrier(self, read: WaitingRead) -> None:
+    def _respond_after_wait(self, read: WaitingRead) -> None:
         if read is not self._waiting_read:
             return  # The task has taken the request over.
         self._waiting_read = None
         if self._keeps_alive and not self._transport.is_closing():
             try:
-                self._fallback = read.respond(self._owner.date.line, self._transport.write)
+                outcome = read.respond(self._owner.date.line, self._transport.write)
             except Exception:  # The other reads of the barrier still need their responses.
                 _logger.exception("closing a connection after an unexpected error")
                 self._transport.abort()
                 return
-            if self._fallback is None:
+            if outcome is None:
                 self._pending.clear()
                 self._parsed_head = None
                 self._deadline_s = self._loop.time() + self._owner.limits.head_timeout_s
                 return
+            if not isinstance(outcome, Fallback):
+                self._waiting_read, outcome.on_ready = outcome, self._respond_after_wait
+                return
+            self._fallback = outcome
         self._ended_barrier = read
         self._wake()
 

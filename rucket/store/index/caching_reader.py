@@ -15,11 +15,18 @@ invent. In other tables, requests for unknown keys could evict the useful rows.
 
 from __future__ import annotations
 
+from operator import methodcaller
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
 from typing_extensions import override
 
-from rucket.ports.index import IndexReader, RecordingReader, Table, UntrackedReadError
+from rucket.ports.index import (
+    ColdPageError,
+    IndexReader,
+    RecordingReader,
+    Table,
+    UntrackedReadError,
+)
 from rucket.store.index.change_tracking import CACHED_TABLES
 from rucket.store.index.row_versions import group_of
 
@@ -251,10 +258,15 @@ class _RecordingReader(RecordingReader):
             raise UntrackedReadError(table)
         newest = self._row_versions.newest
         value: bytes | None
-        if with_attachment:
-            value, attachment = self._index.read_row(table, key) or (None, None)
-        else:
-            value, attachment = self._index.get_all(table, (key,))[0], None
+        try:
+            if with_attachment:
+                value, attachment = self._index.read_row(table, key) or (None, None)
+            else:
+                value, attachment = self._index.get_all(table, (key,))[0], None
+        except ColdPageError as error:
+            method = "get_with_attachment" if with_attachment else "get"
+            error.lookup = methodcaller(method, table, key)
+            raise
         row = group_of(table, key), newest, value, attachment
         if value is not None or table in _TABLES_WITH_CACHED_ABSENCE:
             self._rows.add(table, key, row)

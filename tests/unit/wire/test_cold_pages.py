@@ -1,25 +1,44 @@
 """With a real index, only the request that lacks a page uses a thread."""
 
+import asyncio
+from dataclasses import replace
+
 import pytest
 
+from rucket.model.errors import DeviceError
 from rucket.store.index import offloading_reader
 from tests.benchmarks.request_path import CREDENTIALS, serve
 from tests.support.page_cache import PageCache
+from tests.unit.cluster_fakes import FakeCluster
 from tests.unit.wire.twin_gateways import Gateway, Read
 
 
+@pytest.mark.parametrize("cluster", [None, FakeCluster()], ids=["server", "cluster"])
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
-async def test_a_cold_page_sends_only_its_own_request_to_a_thread(method, tmp_path, monkeypatch):
+async def test_a_cold_page_sends_only_its_own_request_to_a_thread(
+    method, cluster, tmp_path, monkeypatch
+):
     cache, offloaded = PageCache(monkeypatch), []
     monkeypatch.setattr(offloading_reader, "COLD_PERIOD_S", 0)
     async with serve(tmp_path / "data") as (client, context, _):
         await client.request("PUT", "/bucket")
-        for key in "abc":
+        for key in "abcd":
             await client.request("PUT", f"/bucket/{key}", b"x")
         assert not context.offloading_index.is_needed()
         monkeypatch.setattr(offloading_reader, "COLD_PERIOD_S", 3600)
-        monkeypatch.setattr(context.offloading_index, "read", offloaded.append)
-        gateway = Gateway(context, is_immediate=True)
+        gateway = Gateway(replace(context, cluster=cluster), is_immediate=True)
+        gateway.has_lease, read_in_thread = False, context.offloading_index.read
+        gateway.connection()
+        await asyncio.sleep(0)  # A task that starts late would take the waiting request over.
+
+        def load(find):
+            offloaded.append(find)
+            if read_in_thread(find):
+                cache.is_cold = lambda: False
+
+        def fail(find):
+            offloaded.append(find)
+            raise DeviceError("the page is unreadable")
 
         async def read(target):
             offloaded.clear()
@@ -27,9 +46,11 @@ async def test_a_cold_page_sends_only_its_own_request_to_a_thread(method, tmp_pa
             return report.status, gateway.served_by, len(offloaded)
 
         cache.is_cold = lambda: True
-        assert await read("/bucket/a") == (200, "application", 1)
+        monkeypatch.setattr(context.offloading_index, "read", fail)
+        assert await read("/bucket/d") == (200, "application", 2)
         assert gateway.fallback == "cold_page"
-        cache.is_cold = lambda: False
+        monkeypatch.setattr(context.offloading_index, "read", load)
+        assert await read("/bucket/a") == (200, "operation", 1)
         assert await read("/bucket/b") == (200, "operation", 0)
         assert await read("/bucket/c?versionId=null") == (200, "application", 0)
         await gateway.close()

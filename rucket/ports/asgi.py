@@ -23,6 +23,7 @@ Source: asgi.readthedocs.io, HTTP 2.4.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
+from enum import StrEnum, auto
 from typing import Any, Final, NamedTuple, Protocol
 
 Scope = MutableMapping[str, Any]
@@ -42,6 +43,12 @@ KEEP_HEAD_OPEN: Final = "rucket.keep_head_open"
 The first call sends the status 200, and every call sends at least one byte. The function returns
 whether the client is still connected.
 """
+
+FALLBACK: Final = "rucket.fallback"
+"""The optional scope key for the request's `Fallback`."""
+
+ENDED_BARRIER: Final = "rucket.ended_barrier"
+"""The optional scope key for the request's `WaitingRead`, if its barrier has already ended."""
 
 IS_FORWARDED: Final = "rucket.is_forwarded"
 FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
@@ -76,6 +83,49 @@ class Peer(NamedTuple):
     cipher_suite: str
 
 
+class Fallback(StrEnum):
+    """Why the `ImmediateResponder` did not serve a read. Decision 19 describes each reason."""
+
+    DISABLED = auto()
+    CONNECTION = auto()
+    TARGET = auto()
+    HEADER = auto()
+    ADMISSION = auto()
+    BARRIER = auto()
+    CLOCK = auto()
+    COLD_PAGE = auto()
+    CHANGED = auto()
+    REGION = auto()
+    BLOB = auto()
+    UNTRACKED = auto()
+    ERROR = auto()
+    BACKOFF = auto()
+    UNEXPECTED = auto()
+
+
+class WaitingRead(Protocol):
+    """A request that the `ImmediateResponder` can serve only after a read barrier or a disk read.
+
+    After either wait, the request needs no further barrier.
+    The server may pass the request to the application at any time instead.
+
+    Attributes:
+        on_ready: set by the server, and called once when the wait has ended. It must not raise.
+        started_s: the request's arrival on the monotonic clock.
+        error: the reason why the barrier has failed.
+    """
+
+    on_ready: Callable[[WaitingRead], None] | None
+    started_s: float
+    error: Exception | None
+
+    def respond(
+        self, date_line: bytes, write: Callable[[bytes], None]
+    ) -> Fallback | WaitingRead | None:
+        """Like `ImmediateResponder.respond`. Only `on_ready` may call this method."""
+        ...
+
+
 class ImmediateResponder(Protocol):
     """Lets an application serve a request without a task, as soon as its headers have arrived."""
 
@@ -87,7 +137,7 @@ class ImmediateResponder(Protocol):
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> bool:
+    ) -> Fallback | WaitingRead | None:
         """Writes the whole HTTP response to a request without a body. Never waits.
 
         Args:
@@ -95,7 +145,7 @@ class ImmediateResponder(Protocol):
             date_line: the response's ``date`` header, without the line break.
 
         Returns:
-            False if nothing was written. The server then passes the request to the application.
+            None after a response, or a `Fallback` if the application must serve the request.
         """
         ...
 

@@ -30,8 +30,15 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.policy.requester import ANONYMOUS
-from rucket.ports.asgi import FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError
-from rucket.service.geo.requests.placement import placement_of
+from rucket.ports.asgi import (
+    ENDED_BARRIER,
+    FALLBACK,
+    FORWARDED_BUCKET,
+    KEEP_HEAD_OPEN,
+    ClientGoneError,
+    Fallback,
+)
+from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
@@ -101,13 +108,13 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.policy.requester import Requester
-    from rucket.ports.asgi import Receive, Scope, Send
+    from rucket.ports.asgi import Receive, Scope, Send, WaitingRead
     from rucket.ports.index import RecordingReader
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
-    from rucket.wire.immediate_reads import RenderHead
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit
+    from rucket.wire.s3.response_rendering import RenderHead
     from rucket.wire.sigv4.signature import SigningContext
 
 _DISCARDED_WHEN_SHEDDING_BYTES_MAX = 1024 * 1024
@@ -119,6 +126,7 @@ _OPERATIONS_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IA
 _EXPECTED_OWNER = "x-amz-expected-bucket-owner"
 _CONSISTENCY = "x-rucket-consistency"
 _METHODS_WITHOUT_BODY = frozenset({"GET", "HEAD", "DELETE"})
+_OBJECT_READS = frozenset({"GetObject", "HeadObject"})
 _OBJECT_UPLOADS = frozenset({"PostObject", "PutObject", "UploadPart"})
 """The upload operations. They are authorized a second time when they commit or when their multipart
 upload completes.
@@ -181,17 +189,20 @@ class S3Application:
         self._provisional_reads = provisional_reads(context)
 
     def immediate_reads(
-        self, index: RecordingReader, render_head: RenderHead, is_allowed: Callable[[], bool]
+        self,
+        index: RecordingReader,
+        render_head: RenderHead,
+        has_lease: Callable[[], bool],
+        clock_jump_ms: Callable[[], int] = lambda: 0,
     ) -> ImmediateReads | None:
         """Returns a responder for small reads that shares this application's admission control.
 
-        Returns None if reads may be forwarded to other regions or get an audit record. See
-        `ImmediateReads` for the arguments.
+        Returns None if reads get an audit record. See `ImmediateReads` for the arguments.
         """
-        if self._context.peer_regions or (self._audit is not None and self._audit.records_reads):
+        if self._audit is not None and self._audit.records_reads:
             return None
         return ImmediateReads(
-            self._context, self._queue, self._observer, index, render_head, is_allowed
+            self._context, self._queue, self._observer, index, render_head, has_lease, clock_jump_ms
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -238,6 +249,9 @@ class S3Application:
                     tls_version=exchange.tls_version,
                     deleted=exchange.deleted,
                     form_key=exchange.form_key,
+                    fallback=scope.get(FALLBACK, Fallback.DISABLED)
+                    if exchange.operation in _OBJECT_READS
+                    else "",
                 )
             )
 
@@ -311,7 +325,8 @@ class S3Application:
             if reads is not None and is_for_s3 and is_plain_object_read(exchange, target):
                 attempt = partial(self._serve_s3_operation, exchange, target)
                 return await reads.serve(attempt, partial(self._forget_attempt, exchange))
-            await cluster.read_barrier()
+            if not _has_passed_barrier(exchange):
+                await cluster.read_barrier()
         if exchange.is_for_website:
             return await self._serve_website(exchange, target)
         if is_for_admin:
@@ -342,10 +357,7 @@ class S3Application:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
             return self._context.settings.offers_local_reads and not is_iam_request(exchange)
-        if not bucket_name or not self._context.peer_regions:
-            return False
-        bucket = self._context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
-        return bucket is not None and placement_of(bucket).consistency == "Local"
+        return allows_stale_reads(self._context, bucket_name)
 
     async def _admit_under_contention(self, exchange: Exchange) -> None:
         """Waits for the request's turn, or raises SlowDown."""
@@ -667,6 +679,17 @@ class S3Application:
         resource = unquote(exchange.raw_path.decode("latin-1"), errors="replace")
         document = render(error, resource, exchange.request_id, self._host_id)
         return S3Response(status=status, headers=headers, body=document)
+
+
+def _has_passed_barrier(exchange: Exchange) -> bool:
+    """Whether the request has already waited for a shared barrier. Raises that barrier's error."""
+    read: WaitingRead | None = exchange.scope.get(ENDED_BARRIER)
+    if read is None:
+        return False
+    exchange.started_s = read.started_s
+    if read.error is not None:
+        raise read.error
+    return True
 
 
 def _is_sts_without_quorum(exchange: Exchange) -> bool:

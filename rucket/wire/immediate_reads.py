@@ -2,9 +2,12 @@
 
 ::
 
-    plain? ─ admit ─ lease? ─ authenticate ─┬─ cached, and nothing has changed ──┬─ write ─ report
-       │       │       │           │        └─ run the operation in isolation ───┘
-       └───────┴───────┴───────────┴──────────────────┴──> the application serves the request
+    plain? ─ admit ─ barrier ─ authenticate ─┬─ cached, and nothing has changed ──┬─ write ─ report
+       │       │        │           │        └─ run the operation in isolation ───┘
+       └───────┴────────┴───────────┴──────────────────┴──> the application serves the request
+
+Only a cluster node without a lease needs the barrier (`rucket.wire.s3.shared_barriers`). If the
+operation needs an index page from disk, a thread loads the row, and the operation runs once more.
 
 This module decides nothing about permissions. It calls the application's authentication for every
 request, and the application's operation for every response that it has not cached. It sends only
@@ -18,20 +21,23 @@ memory, so a scan of a large bucket does not evict the frequently read objects.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
 from weakref import ref
 
-from rucket.ports.asgi import HeaderPairs
+import msgspec
+
+from rucket.model.errors import OperatingError, S3Error
+from rucket.ports.asgi import Fallback
+from rucket.ports.index import ColdPageError, UntrackedReadError
+from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
 from rucket.wire.minio import api as minio
 from rucket.wire.s3.authentication import authenticate
 from rucket.wire.s3.exchange import (
-    REQUEST_ID,
-    add_content_length,
     decode_headers,
-    encode_response_headers,
 )
 from rucket.wire.s3.isolated_reads import (
     NEUTRAL_HEADERS,
@@ -43,23 +49,24 @@ from rucket.wire.s3.isolated_reads import (
 from rucket.wire.s3.protocol.request_observer import RequestReport
 from rucket.wire.s3.request_ids import request_ids
 from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
+from rucket.wire.s3.response_rendering import RenderHead, ResponseRenderer
 from rucket.wire.s3.routing import find_route
 from rucket.wire.s3.s3_control import is_s3_control
+from rucket.wire.s3.shared_barriers import SharedBarriers
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-    from rucket.ports.asgi import Peer
-    from rucket.ports.index import RecordingReader
+    from rucket.ports.asgi import HeaderPairs, Peer, WaitingRead
+    from rucket.ports.index import OffloadingReader, RecordingReader, Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.service.overload.admission_queue import AdmissionQueue
+    from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
     from rucket.wire.http.request_target import RequestTarget
+    from rucket.wire.s3.authentication import Authenticated
+    from rucket.wire.s3.protocol.operation import Route
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from rucket.wire.s3.response_cache import CacheKey
-
-RenderHead: TypeAlias = Callable[[int, HeaderPairs, bytes], bytes]
-"""Serializes a status, the headers and the date line, which directly follows the status line."""
 
 SKIPPED_COUNT_MAX: Final = 60
 """After a failed attempt, up to this many uncached reads go straight to the application.
@@ -73,7 +80,51 @@ _PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=Get
 
 _RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
 _BODY_BYTES_MAX: Final = 64 * 1024
-_REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
+
+_logger = logging.getLogger(__name__)
+
+
+class _Request(msgspec.Struct):
+    """A plain read.
+
+    Attributes:
+        authenticated: set by the first attempt to serve the read, and never before its barrier.
+    """
+
+    signed: SignedRequest
+    target: RequestTarget
+    key: CacheKey
+    peer: Peer
+    started_s: float
+    received_ms: int
+    authenticated: Authenticated | None = None
+
+
+class _WaitingRead(msgspec.Struct):
+    """Implements `WaitingRead`. The request counts as in flight while it waits."""
+
+    serve: Callable[
+        [_Request, bytes, Callable[[bytes], None], Ticket], Fallback | WaitingRead | None
+    ]
+    request: _Request
+    queue: AdmissionQueue
+    ticket: Ticket
+    started_s: float
+    on_ready: Callable[[WaitingRead], None] | None = None
+    error: Exception | None = None
+
+    def end_wait(self, error: Exception | None) -> None:
+        self.error = error
+        if self.on_ready is not None:
+            self.on_ready(self)
+        self.queue.leave(self.ticket)
+
+    def respond(
+        self, date_line: bytes, write: Callable[[bytes], None]
+    ) -> Fallback | WaitingRead | None:
+        if self.error is not None:
+            return Fallback.BARRIER
+        return self.serve(self.request, date_line, write, self.ticket)
 
 
 class ImmediateReads:
@@ -81,8 +132,9 @@ class ImmediateReads:
 
     Args:
         index: reads the same rows as ``context.index``.
-        is_allowed: returns whether reads may bypass the application now. In a cluster, this
-            requires a read lease, under which a read barrier would return at once.
+        has_lease: returns whether a read barrier would return at once.
+        clock_jump_ms: returns the size of an unconfirmed clock jump. During a jump, the application
+            must see every request, because the clients' clocks can confirm the jump.
     """
 
     def __init__(
@@ -92,18 +144,24 @@ class ImmediateReads:
         observer: RequestObserver,
         index: RecordingReader,
         render_head: RenderHead,
-        is_allowed: Callable[[], bool],
+        has_lease: Callable[[], bool],
+        clock_jump_ms: Callable[[], int],
     ) -> None:
         self._context = context
         self._queue = queue
         self._observer = observer
         self._index = index
-        self._render_head = render_head
-        self._is_allowed = is_allowed
+        self._has_lease = has_lease
+        self._clock_jump_ms = clock_jump_ms
+        self._has_logged_bug = False
         self._isolated = IsolatedReads(context, index)
+        self._offloading = None if context.index.without_waiting() else context.offloading_index
+        cluster = context.cluster
+        self._barriers = None if cluster is None else SharedBarriers(cluster, context.tasks)
         self._cache = ResponseCache()
-        self._region = context.settings.region.encode()
-        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        self._renderer = ResponseRenderer(render_head, host_id, context.settings.region)
+        self._routes: dict[tuple[str, bytes], Route] = {}
         self._request_ids = request_ids(context.random)
         self._backoff_count = self._left_to_skip = 0
 
@@ -115,18 +173,18 @@ class ImmediateReads:
         peer: Peer,
         date_line: bytes,
         write: Callable[[bytes], None],
-    ) -> bool:
+    ) -> Fallback | WaitingRead | None:
         """See `ImmediateResponder.respond`."""
-        context, clock = self._context, self._context.clock
+        clock = self._context.clock
         started_s = clock.monotonic_s()
         raw_path, _, raw_query = target.partition(b"?")
-        if not (
-            raw_query in _PLAIN_QUERIES and self._queue.is_open(started_s) and self._is_allowed()
-        ):
-            return False
+        if raw_query not in _PLAIN_QUERIES:
+            return Fallback.TARGET
+        if not self._queue.is_open(started_s):
+            return Fallback.ADMISSION
         fields = decode_headers(headers)
         if not _PLAIN_HEADERS.issuperset(fields):
-            return False
+            return Fallback.HEADER
         # The access key only keeps the entries of different users apart. It proves nothing. It
         # ends at a slash in Signature Version 4, and at a colon in Version 2.
         credential = fields.get("authorization")
@@ -134,17 +192,54 @@ class ImmediateReads:
             credential = credential.partition("/")[0].partition(":")[0]
         key = (method, target, credential, *map(fields.get, SELECTING_HEADERS))
         entry = self._cache.get(key)
-        if entry is None and (self._left_to_skip or self._is_index_cold()):
-            self._left_to_skip = max(self._left_to_skip - 1, 0)
-            return False
-        received_ms = clock.wall_ms()
+        if entry is None and self._left_to_skip:
+            self._left_to_skip -= 1
+            return Fallback.BACKOFF
+        if entry is None and self._is_index_cold():
+            return Fallback.COLD_PAGE
         try:
             resolved = self._resolve(raw_path, fields) if entry is None else entry.target
             if resolved is None:
-                return False
-            signed = SignedRequest(method, raw_path, raw_query, fields)
-            host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
-            authenticated = authenticate(context, signed, received_ms, host_bucket)
+                return Fallback.TARGET
+            barriers = self._barriers
+            if barriers and (
+                self._has_lease() or allows_stale_reads(self._context, resolved.bucket)
+            ):
+                barriers = None
+        except Exception as error:  # noqa: BLE001 - the application repeats the request
+            return self._fall_back(error)
+        signed = SignedRequest(method, raw_path, raw_query, fields)
+        request = _Request(signed, resolved, key, peer, started_s, clock.wall_ms())
+        if barriers is None:
+            return self._serve(request, date_line, write, None, entry)
+        if (ticket := self._queue.try_enter(started_s)) is None:
+            return Fallback.ADMISSION
+        waiting = _WaitingRead(self._serve, request, self._queue, ticket, started_s)
+        barriers.join(waiting.end_wait, started_s)
+        return waiting
+
+    def _serve(
+        self,
+        request: _Request,
+        date_line: bytes,
+        write: Callable[[bytes], None],
+        ticket: Ticket | None,
+        entry: CachedResponse | None = None,
+    ) -> Fallback | WaitingRead | None:
+        """Authenticates and serves a read for which the index is up to date."""
+        if self._clock_jump_ms():
+            return Fallback.CLOCK
+        context, signed, resolved, key = self._context, request.signed, request.target, request.key
+        method, raw_path, raw_query = signed.method, signed.raw_path, signed.raw_query
+        fields, peer, received_ms = signed.headers, request.peer, request.received_ms
+        if ticket is not None:
+            entry = self._cache.get(key)
+        is_first_attempt = request.authenticated is None
+        try:
+            if (authenticated := request.authenticated) is None:
+                host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
+                authenticated = authenticate(context, signed, received_ms, host_bucket)
+                request.authenticated = authenticated
             requester, query = authenticated.requester, _PLAIN_QUERIES[raw_query]
             read = PlainRead(
                 method, raw_path, resolved, query, fields, requester, peer, received_ms
@@ -160,17 +255,20 @@ class ImmediateReads:
             ):
                 if entry is not None:
                     self._cache.discard(key)
-                    if self._is_index_cold():
-                        return False
-                entry = self._run_operation(key, read)
-        except Exception:  # noqa: BLE001 - the application repeats the request and reports errors
-            self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
-            self._left_to_skip = self._backoff_count
-            return False
+                if self._is_index_cold():
+                    return Fallback.COLD_PAGE
+                entry = self._run_operation(key, read, raw_query)
+        except ColdPageError as error:
+            return self._wait_for_row(request, error) if is_first_attempt else Fallback.COLD_PAGE
+        except Exception as error:  # noqa: BLE001 - the application repeats the request
+            return self._fall_back(error)
         request_id = next(self._request_ids)
         write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
-        self._queue.count_immediate(requester.share_name, started_s)
-        duration_s = clock.monotonic_s() - started_s
+        if ticket is None:
+            self._queue.count_immediate(requester.share_name, request.started_s)
+        else:
+            self._queue.identify(ticket, requester.share_name)
+        duration_s = context.clock.monotonic_s() - request.started_s
         self._observer.finished(
             RequestReport(
                 finished_ms=received_ms + int(duration_s * 1000),
@@ -179,7 +277,7 @@ class ImmediateReads:
                 access_key_id=authenticated.access_key_id,
                 operation=entry.operation,
                 method=method,
-                target=(target if raw_query else raw_path).decode("latin-1"),
+                target=(raw_path + b"?" + raw_query if raw_query else raw_path).decode("latin-1"),
                 status=entry.status,
                 error_code="",
                 request_bytes=0,
@@ -194,12 +292,46 @@ class ImmediateReads:
                 tls_version=peer.tls_version,
             )
         )
-        return True
+        return None
+
+    def _wait_for_row(self, request: _Request, error: ColdPageError) -> Fallback | WaitingRead:
+        context, offloading = self._context, self._context.offloading_index
+        if offloading is None or error.lookup is None or request.authenticated is None:
+            return Fallback.COLD_PAGE
+        if (ticket := self._queue.try_enter(context.clock.monotonic_s())) is None:
+            return Fallback.ADMISSION
+        self._queue.identify(ticket, request.authenticated.requester.share_name)
+        waiting = _WaitingRead(self._serve, request, self._queue, ticket, request.started_s)
+        context.tasks.spawn_essential(self._load_row(offloading, error.lookup, waiting), "cold row")
+        return waiting
+
+    async def _load_row(
+        self, index: OffloadingReader, lookup: Callable[[Snapshot], object], waiting: _WaitingRead
+    ) -> None:
+        with suppress(
+            Exception
+        ):  # If the page stays unreadable, the application reports the error.
+            await self._context.tasks.run_blocking(index.read, lookup)
+        waiting.end_wait(None)
+
+    def _fall_back(self, error: Exception) -> Fallback:
+        """Classifies a failed attempt, and backs off if similar reads are likely to fail too."""
+        fallback = _fallback_of(error)
+        if fallback is Fallback.UNEXPECTED and not self._has_logged_bug:
+            self._has_logged_bug = True
+            _logger.warning(
+                "The fast path for small reads failed, so the request takes the ordinary path. "
+                "Please report this bug. rucket_read_fallbacks_total counts further failures.",
+                exc_info=error,
+            )
+        if fallback is not Fallback.CHANGED:
+            self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
+            self._left_to_skip = self._backoff_count
+        return fallback
 
     def _is_index_cold(self) -> bool:
         """Whether reading a row could block the event loop."""
-        offloading = self._context.offloading_index
-        return offloading is not None and offloading.is_needed()
+        return self._offloading is not None and self._offloading.is_needed()
 
     def _resolve(self, raw_path: bytes, headers: Mapping[str, str]) -> RequestTarget | None:
         """Returns the object that a request addresses, or None if it may address anything else."""
@@ -212,18 +344,16 @@ class ImmediateReads:
             return None
         return target
 
-    def _run_operation(self, key: CacheKey, read: PlainRead) -> CachedResponse:
+    def _run_operation(self, key: CacheKey, read: PlainRead, raw_query: bytes) -> CachedResponse:
         """Runs the operation and renders its response. See `IsolatedReads.run` for the errors."""
-        route = find_route(read.method, read.target, read.query, read.headers)
+        if (route := self._routes.get((read.method, raw_query))) is None:
+            route = find_route(read.method, read.target, read.query, {})  # The headers are neutral.
+            self._routes[read.method, raw_query] = route
         result = self._isolated.run(route, read)
         response, body = result.response, result.response.body
         if not isinstance(body, bytes) or len(body) > _BODY_BYTES_MAX:
-            raise NotIsolatedError
-        headers = encode_response_headers(response, "", self._host_id, self._region)
-        add_content_length(headers, response.status, len(body))
-        rendered = self._render_head(response.status, headers, b"")
-        date_at = rendered.index(b"\n") + 1
-        request_id_at = rendered.rindex(_REQUEST_ID_LINE) + len(_REQUEST_ID_LINE)
+            raise NotIsolatedError(Fallback.BLOB)
+        status_line, head, tail = self._renderer.render(response, body)
         entry = CachedResponse(
             ref(read.requester),
             result.rows,
@@ -231,9 +361,9 @@ class ImmediateReads:
             read.target,
             route.name,
             response.status,
-            rendered[:date_at],
-            rendered[date_at:request_id_at],
-            rendered[request_id_at:] + body,
+            status_line,
+            head,
+            tail,
             response.headers,
             len(body),
         )
@@ -241,3 +371,15 @@ class ImmediateReads:
             self._cache.put(key, entry)
         self._backoff_count = 0
         return entry
+
+
+def _fallback_of(error: Exception) -> Fallback:
+    match error:
+        case NotIsolatedError():
+            return error.fallback
+        case UntrackedReadError():
+            return Fallback.UNTRACKED
+        case S3Error() | OperatingError():
+            return Fallback.ERROR
+        case _:
+            return Fallback.UNEXPECTED

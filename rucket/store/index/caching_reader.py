@@ -9,17 +9,24 @@ Every cached row that a `read` uses was loaded before the `read` began and is st
 rows therefore form a consistent snapshot as of the start of the `read`. After any cache miss, the
 whole `read` is repeated on a real snapshot.
 
-The absence of a row is cached only for `Table.META`, whose keys do not come from clients. In other
-tables, requests for unknown keys could evict the useful rows.
+The absence of a row is cached only for `_TABLES_WITH_CACHED_ABSENCE`, whose keys clients cannot
+invent. In other tables, requests for unknown keys could evict the useful rows.
 """
 
 from __future__ import annotations
 
+from operator import methodcaller
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
 from typing_extensions import override
 
-from rucket.ports.index import IndexReader, RecordingReader, Table, UntrackedReadError
+from rucket.ports.index import (
+    ColdPageError,
+    IndexReader,
+    RecordingReader,
+    Table,
+    UntrackedReadError,
+)
 from rucket.store.index.change_tracking import CACHED_TABLES
 from rucket.store.index.row_versions import group_of
 
@@ -38,6 +45,8 @@ _ROW_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
 
 _OVERHEAD_BYTES: Final = 400
 """Python's memory overhead per cached row."""
+
+_TABLES_WITH_CACHED_ABSENCE: Final = frozenset({Table.META, Table.STREAMS})
 
 _Entry: TypeAlias = tuple[int, int, bytes | None, bytes | None]
 """A cached row, as a tuple of four fields. The first is the position of the shared counter that
@@ -65,6 +74,15 @@ class CachingIndexReader(IndexReader):
         self._index = index
         self._row_versions = row_versions
         self._rows = _CachedRows(row_versions, size_bytes_max)
+        self._resident: CachingIndexReader | None = None
+
+    @override
+    def without_waiting(self) -> IndexReader | None:
+        """The returned reader shares this cache."""
+        if self._resident is None and (index := self._index.without_waiting()) is not None:
+            self._resident = CachingIndexReader(index, self._row_versions)
+            self._resident._rows = self._rows  # noqa: SLF001
+        return self._resident
 
     @override
     def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
@@ -87,7 +105,8 @@ class CachingIndexReader(IndexReader):
 
     def recording_reader(self) -> RecordingReader:
         """Returns a reader that shares this cache and records the rows that it reads."""
-        return _RecordingReader(self._index, self._rows, self._row_versions)
+        index = self._index.without_waiting() or self._index
+        return _RecordingReader(index, self._rows, self._row_versions)
 
 
 class _CachedRows:
@@ -164,7 +183,7 @@ class _CachingSnapshot:
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
         value = self._snapshot.get(table, key)
-        if table in CACHED_TABLES and (value is not None or table is Table.META):
+        if table in CACHED_TABLES and (value is not None or table in _TABLES_WITH_CACHED_ABSENCE):
             self._rows.add(table, key, (group_of(table, key), self._newest, value, None))
         return value
 
@@ -239,13 +258,17 @@ class _RecordingReader(RecordingReader):
             raise UntrackedReadError(table)
         newest = self._row_versions.newest
         value: bytes | None
-        if with_attachment:
-            value, attachment = self._index.read_row(table, key) or (None, None)
-        else:
-            with self._index.snapshot() as snapshot:
-                value, attachment = snapshot.get(table, key), None
+        try:
+            if with_attachment:
+                value, attachment = self._index.read_row(table, key) or (None, None)
+            else:
+                value, attachment = self._index.get_all(table, (key,))[0], None
+        except ColdPageError as error:
+            method = "get_with_attachment" if with_attachment else "get"
+            error.lookup = methodcaller(method, table, key)
+            raise
         row = group_of(table, key), newest, value, attachment
-        if value is not None or table is Table.META:
+        if value is not None or table in _TABLES_WITH_CACHED_ABSENCE:
             self._rows.add(table, key, row)
             self.has_loaded_rows = True
         return row

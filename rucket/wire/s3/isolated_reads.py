@@ -20,6 +20,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, cast
 
 import msgspec
 
+from rucket.ports.asgi import Fallback
+from rucket.service.geo.requests.placement import is_read_here_first
+from rucket.state.rows import find_bucket
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request
 from rucket.wire.s3.protocol.request_conditions import RequestConditions
@@ -42,6 +45,7 @@ NEUTRAL_HEADERS: Final = frozenset(
     """
     authorization date x-amz-content-sha256 x-amz-date x-amz-security-token
     amz-sdk-invocation-id amz-sdk-request amz-sdk-retry x-amz-te x-amz-user-agent user-agent
+    content-length content-type x-amz-api-version
     accept accept-encoding accept-language cache-control connection cookie dnt pragma priority
     referer sec-ch-ua sec-ch-ua-mobile sec-ch-ua-platform sec-fetch-dest sec-fetch-mode
     sec-fetch-site sec-fetch-user upgrade-insecure-requests
@@ -50,11 +54,17 @@ NEUTRAL_HEADERS: Final = frozenset(
     traceparent tracestate x-amzn-trace-id
     """.split()
 )
-"""The headers that can affect a read only through its authentication or a policy condition."""
+"""The headers that can affect a read only through its authentication or a policy condition.
+
+Some SDKs describe the empty body of a GET. A request that has a body is never a plain read.
+"""
 
 
 class NotIsolatedError(Exception):
     """The operation needs an input that cannot be recorded, or has to wait."""
+
+    def __init__(self, fallback: Fallback = Fallback.UNTRACKED) -> None:
+        self.fallback = fallback
 
 
 class PlainRead(msgspec.Struct, frozen=True):
@@ -98,6 +108,7 @@ class IsolatedReads:
     def __init__(self, context: ServiceContext, index: RecordingReader) -> None:
         self._index = index
         self._region = context.settings.region
+        self._has_peer_regions = bool(context.peer_regions)
         self._context = cast("ServiceContext", _IsolatedContext(context, index))
         self._read: PlainRead | None = None
         self._visible: S3Request | None = None
@@ -131,6 +142,10 @@ class IsolatedReads:
             read_condition=self._read_condition,
         )
         index.begin()
+        if self._has_peer_regions:
+            bucket = index.read(lambda snapshot: find_bucket(snapshot, request.bucket or ""))
+            if bucket is not None and not is_read_here_first(self._context.settings, bucket):
+                raise NotIsolatedError(Fallback.REGION)
         work = cast("Coroutine[object, None, S3Response]", route.run(request, self._context))
         try:
             work.send(None)
@@ -143,7 +158,7 @@ class IsolatedReads:
             self._read = self._visible = None
         rows = index.read_set()
         if not index.is_unchanged(rows):
-            raise NotIsolatedError
+            raise NotIsolatedError(Fallback.CHANGED)
         return IsolatedResult(response, rows, self._conditions)
 
     def has_same_conditions(
@@ -187,10 +202,10 @@ def _values(request: S3Request, condition: ConditionRead) -> Sequence[str] | Non
 
 
 class _Unavailable:
-    """A port that may be passed on, but not used."""
+    """A port for reading or decrypting an object's data. It may be passed on, but not used."""
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise NotIsolatedError(name)
+        raise NotIsolatedError(Fallback.BLOB)
 
 
 class _IsolatedContext:
@@ -203,4 +218,4 @@ class _IsolatedContext:
         self.blobs = self.blob_streams = self.encryption = self.tasks = _Unavailable()
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise NotIsolatedError(name)
+        raise NotIsolatedError

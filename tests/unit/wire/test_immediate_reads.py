@@ -2,9 +2,11 @@
 
 import asyncio
 import base64
+import hashlib
 import hmac
 import json
 import tracemalloc
+import zlib
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -17,8 +19,10 @@ from rucket.state.rows import find_bucket, object_row_key
 from rucket.wire import immediate_reads
 from rucket.wire.app import make_app
 from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.request_audit import RequestAudit
 from rucket.wire.s3.response_cache import ResponseCache
+from rucket.wire.s3.response_rendering import ResponseRenderer
 from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.net.http.serving import LIMITS
 from tests.unit.wire.twin_gateways import Read, Twins
@@ -53,6 +57,52 @@ async def test_the_third_read_is_cached_until_the_object_changes(method):
         assert await _ways(twins, read, read, read) == ["operation", "operation", "cache"]
 
 
+@pytest.mark.parametrize(
+    ("read", "reasons"),
+    [
+        (READ, ["", ""]),
+        (Read("/bucket/key?tagging"), ["", ""]),
+        (Read("/bucket/key?versionId=null"), ["target", "target"]),
+        (Read("/bucket/large"), ["blob", "backoff"]),
+        (Read("/bucket/missing"), ["error", "backoff"]),
+        (replace(READ, headers={"origin": "https://example.org"}), ["header", "header"]),
+        (replace(READ, headers={"connection": "close"}), ["connection"]),
+    ],
+)
+async def test_an_object_read_reports_why_it_left_the_fast_path(read, reasons):
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.write("PUT", "/bucket/large", bytes(9000))
+
+        for reason in reasons:
+            await twins.read(read)
+            assert twins.caching.fallback == reason
+
+
+async def test_the_application_sees_every_read_during_a_clock_jump():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        twins.caching.jump_ms = 1
+
+        await twins.read(READ)
+
+        assert (twins.caching.fallback, twins.plain.fallback) == ("clock", "disabled")
+
+
+async def test_a_bug_in_the_fast_path_is_always_counted_and_logged_once(monkeypatch, caplog):
+    monkeypatch.setattr(immediate_reads, "authenticate", None)
+    monkeypatch.setattr(immediate_reads, "SKIPPED_COUNT_MAX", 0)
+    async with Twins() as twins:
+        await _fill(twins)
+
+        for _ in range(2):
+            _, report = await twins.caching.exchange(READ)
+            assert (report.status, twins.caching.fallback) == (200, "unexpected")
+
+    assert caplog.text.count("Please report this bug") == 1
+
+
 async def test_a_cached_response_needs_a_valid_signature():
     async with Twins() as twins:
         await _fill(twins)
@@ -81,17 +131,6 @@ async def test_a_public_object_is_cached_only_for_the_allowed_addresses():
         assert await twins.read(replace(read, address="10.0.0.2")) == 403
 
 
-async def test_without_a_lease_the_application_serves_a_cached_read():
-    async with Twins() as twins:
-        await _fill(twins)
-        await twins.cache(READ)
-
-        twins.caching.is_allowed = False
-        assert await _ways(twins, READ) == ["application"]
-        twins.caching.is_allowed = True
-        assert await _ways(twins, READ) == ["cache"]
-
-
 async def test_a_row_that_is_about_to_change_is_not_served_immediately():
     async with Twins() as twins:
         await _fill(twins)
@@ -102,6 +141,7 @@ async def test_a_row_that_is_about_to_change_is_not_served_immediately():
         twins.row_versions.mark_changed(Table.OBJECTS, object_row_key(bucket.bucket_id, "key"))
 
         assert await _ways(twins, READ) == ["application"]
+        assert twins.caching.fallback == "changed"
 
 
 async def test_a_cached_read_is_refused_when_the_gateway_is_full():
@@ -263,3 +303,44 @@ async def test_clients_cannot_grow_the_cache_beyond_its_limit(padding, monkeypat
             tracemalloc.stop()
 
     assert 0 < freed_bytes < limit_bytes
+
+
+_CRC32 = base64.b64encode(zlib.crc32(b"first").to_bytes(4)).decode()
+_SHA256 = base64.b64encode(hashlib.sha256(b"first").digest()).decode()
+_STORED_HEADERS = [
+    {"x-amz-checksum-crc32": _CRC32, "x-amz-meta-mtime": "1.5", "content-type": "text/plain"},
+    {"x-amz-checksum-sha256": _SHA256, "cache-control": "max-age=1", "content-encoding": "gzip"},
+    {"x-amz-meta-content-length": "7", "x-amz-meta-empty": "", "x-amz-tagging": "a=b"},
+    {"x-amz-meta-name": "caf\xc3\xa9", "content-disposition": "inline; filename=caf\xc3\xa9"},
+]
+_SENT_HEADERS = [
+    {"x-amz-checksum-mode": "ENABLED", "amz-sdk-request": "attempt=1"},
+    {"x-amz-checksum-mode": "ENABLED", "range": "bytes=1-2"},
+    {"content-type": "application/xml", "content-length": "0", "x-amz-api-version": "2006-03-01"},
+    {"if-none-match": "*"},
+]
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled", "Suspended"])
+@pytest.mark.parametrize("stored", _STORED_HEADERS)
+async def test_the_objects_and_requests_of_sdks_take_the_fast_path(stored, versioning):
+    async with Twins() as twins:
+        await _fill(twins)
+        if versioning:
+            status = f"<Status>{versioning}</Status>"
+            document = f"<VersioningConfiguration>{status}</VersioningConfiguration>"
+            assert (await twins.write("PUT", "/bucket?versioning", document.encode())).status == 200
+        assert (await twins.write("PUT", READ.target, b"first", stored)).status == 200
+
+        for headers in _SENT_HEADERS:
+            for method, query in (("GET", ""), ("GET", "?x-id=GetObject"), ("HEAD", "")):
+                read = Read(READ.target + query, method=method, headers=headers)
+                assert await _ways(twins, read) == ["operation"]
+
+
+@pytest.mark.parametrize("value", ["a\rb", "a\nb", "a\r\nb: c"])
+def test_a_line_break_in_a_header_is_never_rendered(value):
+    renderer = ResponseRenderer(render_response_head, "host", "region")
+
+    with pytest.raises(ValueError, match="line break"):
+        renderer.render(S3Response(200, [("name", value)]), b"")

@@ -67,6 +67,8 @@ class _Transport(asyncio.Transport):
     def can_write_eof(self):
         return False
 
+    is_closing = can_write_eof
+
     def abort(self):
         self._written += b"aborted"
 
@@ -92,19 +94,19 @@ class Gateway:
 
     Attributes:
         served_by: ``application``, ``operation`` or ``cache``, for the last request.
-        is_allowed: stands for the read lease.
+        fallback: why the application served the last request.
     """
 
     def __init__(self, context, *, is_immediate):
-        self.context, self.is_allowed, self.served_by = context, True, ""
+        self.context, self.has_lease, self.served_by = context, True, ""
         self.reports, self.written = asyncio.Queue(), bytearray()
         self.application = make_app(context, self)
         self.server = HttpServer(self._serve, refuse, LIMITS, context.clock, context.upload_memory)
-        self._connections = {}
+        self._connections, self.fallback, self.jump_ms = {}, "", 0
         self._index = _CountingIndex(context.index.recording_reader() if is_immediate else None)
         if is_immediate:
             self.server.immediate_responder = self.application.immediate_reads(
-                self._index, render_response_head, lambda: self.is_allowed
+                self._index, render_response_head, lambda: self.has_lease, lambda: self.jump_ms
             )
 
     @property
@@ -153,7 +155,8 @@ class Gateway:
             self.served_by = "cache" if self._index.run_count == run_count else "operation"
         assert re.fullmatch("[0-9A-F]{16}", report.request_id)
         response = bytes(self.written).replace(report.request_id.encode(), b"ID")
-        return response, msgspec.structs.replace(report, request_id="")
+        self.fallback = report.fallback
+        return response, msgspec.structs.replace(report, request_id="", fallback="")
 
     async def close(self):
         for connection in self._connections.values():
@@ -162,16 +165,17 @@ class Gateway:
 
 
 class Twins:
-    """The two gateways. Writes use the gateway without caches."""
+    """The two gateways. Writes use the gateway without caches, and only the other gets `ports`."""
 
-    def __init__(self, settings=SETTINGS, offloading_index=None):
+    def __init__(self, settings=SETTINGS, peer_regions=(), **ports):
         node, self.row_versions = Node(settings), RowVersions(bytearray(SIZE_BYTES))
         self.clock = node.clock
         self.index = ChangeTrackingIndex(node.index, self.row_versions)
         self.context = replace(node.gateway, commits=FakeCommits(self.index, self.clock))
+        self.context = replace(self.context, peer_regions=dict(peer_regions))
         self.plain = Gateway(self.context, is_immediate=False)
         cached = replace(self.context, index=CachingIndexReader(node.index, self.row_versions))
-        cached = replace(cached, offloading_index=offloading_index)
+        cached = replace(cached, **ports)
         self.caching = Gateway(cached, is_immediate=True)
 
     async def __aenter__(self):
@@ -192,6 +196,7 @@ class Twins:
         """Returns the status, after checking that both gateways respond and report the same."""
         expected = await self.plain.exchange(read)
         assert await self.caching.exchange(read) == expected, (read, self.caching.served_by)
+        assert self.caching.fallback != "unexpected", read
         return expected[1].status
 
     async def cache(self, read):

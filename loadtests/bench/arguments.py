@@ -12,7 +12,7 @@ from loadtests.bench.workloads.boto3_workloads import Boto3Requests
 from loadtests.bench.workloads.listing_workloads import ListPages, Page
 from loadtests.bench.workloads.random_reads import add_random_reads_flag, random_reads_of
 
-ROUNDS, QUICK_ROUNDS = Rounds(5, 5.0, 1.0), Rounds(3, 1.5, 0.3)
+ROUNDS, QUICK_ROUNDS = Rounds(5, 5.0, 1.0), Rounds(3, 1.5, 0.3, warm_up_passes=0)
 LISTED_COUNT_STEP = 1000
 WARP_BATCH_COUNT = 100
 DESCRIPTION = (

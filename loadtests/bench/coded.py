@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.reporting.figures import Sample, summarize_samples
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.reporting.throughput import BASELINE, TIMES, throughput_result
-from loadtests.bench.runner import Rounds, run_rounds, select
+from loadtests.bench.reporting.throughput import BASELINE, TIMES, format_ratio, throughput_result
+from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import UNENCRYPTED_BULK_DATA, Rucket
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket_platform.reports.content import Cell
 
 NODE_COUNT = 6
-ROUNDS = Rounds(3, 2.5, 1)
+ROUNDS = Rounds(ROUNDS_MIN_PUBLISHED, 2.5, 1)
 STORED_FACTOR = 1.5
 SETTLING_FACTOR = 3
 """A new cluster becomes idle within a minute, which is three times the default measurement."""
@@ -97,7 +97,9 @@ def _stores(options: argparse.Namespace, folder: Path, variant: str = "") -> Ite
     tls, settings = variant == _TLS, UNENCRYPTED_BULK_DATA if variant == _UNENCRYPTED else None
     yield Rucket(folder, NODE_COUNT, tls=tls, settings=settings)
     if options.baseline:
-        yield Rucket(folder, NODE_COUNT, tls=tls, name=BASELINE, program=options.baseline)
+        yield Rucket(
+            folder, NODE_COUNT, tls=tls, settings=settings, name=BASELINE, program=options.baseline
+        )
     if options.minio:
         yield Minio(folder, NODE_COUNT, tls=tls, program=options.minio)
 
@@ -129,7 +131,9 @@ def coded_result(samples: Sequence[Sample], idle_cores: Mapping[str, float]) -> 
             cells[f"{row.store} MiB/s"] = row.mib_per_second
     for ratio in ratios:
         if ratio.workload in rates:
-            rates[ratio.workload][f"{TIMES} {ratio.peer}"] = round(ratio.median, 2)
+            rates[ratio.workload][f"{TIMES} {ratio.peer}"] = format_ratio(
+                ratio.median, ratio.low, ratio.high
+            )
     idle: dict[str, Cell] = {"Cost": "Idle CPU per node, % of a core"}
     idle.update({name: 100 * cores for name, cores in idle_cores.items()})
     tables = [table_of("Transfer rates", rates.values())] if rates else []

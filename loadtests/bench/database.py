@@ -20,7 +20,7 @@ from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.reporting.figures import Sample, summarize_samples
 from loadtests.bench.reporting.results import Result, combine, table_of
 from loadtests.bench.reporting.throughput import throughput_result
-from loadtests.bench.runner import Rounds, run_rounds, select
+from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, Rounds, run_rounds, select
 from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
 from loadtests.bench.servers.rucket import LEADER, Rucket
 from loadtests.bench.units import MIB, number_between, parse_pattern
@@ -29,7 +29,7 @@ from rucket_platform.faults.processes import Role, processes_with_role
 from rucket_platform.reports.content import Cell, Verdict
 
 NODE_COUNT = 3
-ROUNDS = Rounds(3, 3, 1)
+ROUNDS = Rounds(ROUNDS_MIN_PUBLISHED, 3, 1)
 SMALL_PUTS = PutObjects(1024)
 RATIOS_MIN: dict[Workload, float] = {
     SMALL_PUTS: 0.7,

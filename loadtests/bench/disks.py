@@ -22,15 +22,16 @@ from loadtests.bench.clients.http_load import LoadError, Request
 from loadtests.bench.clients.store import object_key
 from loadtests.bench.hardware.hard_disks import HardDisk, hard_disks
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.reporting.figures import summarize_samples
+from loadtests.bench.reporting.figures import Ratio, summarize_samples
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.runner import Rounds, run_rounds
+from loadtests.bench.reporting.throughput import BASELINE, format_ratio
+from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, Rounds, run_rounds
 from loadtests.bench.servers.on_disks import MinioOnDisks, OnDisks, RucketOnDisks
 from loadtests.bench.units import KIB, MIB, format_size
 from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects
 from rucket_platform.reports.content import Cell, Table, Text, Verdict
 
-ROUNDS = Rounds(3, 2.5, 1)
+ROUNDS = Rounds(ROUNDS_MIN_PUBLISHED, 2.5, 1)
 SMALL_BYTES, MEDIUM_BYTES, LARGE_BYTES = KIB, 256 * KIB, 16 * MIB
 SIZES = {"small": SMALL_BYTES, "medium": MEDIUM_BYTES, "large": LARGE_BYTES}
 LARGE_CONNECTION_COUNT = 4
@@ -63,16 +64,24 @@ class Layout:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A measurement of each store, and the target for Rucket's value divided by MinIO's."""
+    """A measurement of each store, and the target for Rucket's value divided by MinIO's.
+
+    Attributes:
+        rounds: The comparison with each other store, if the stores ran in alternating rounds.
+    """
 
     name: str
     values: dict[str, float]
     ratio_min: float | None = None
     ratio_max: float | None = None
+    rounds: Sequence[Ratio] = ()
 
     @property
     def ratio(self) -> float | None:
         """Rucket's value divided by MinIO's, if both were measured."""
+        for each in self.rounds:
+            if each.peer == "MinIO":
+                return each.median
         return self.values["Rucket"] / self.values["MinIO"] if self.values.get("MinIO") else None
 
     @property
@@ -88,6 +97,9 @@ class Row:
         cells: dict[str, Cell] = {heading: self.name, **self.values}
         if self.ratio is not None:
             cells |= {"Rucket ÷ MinIO": self.ratio, "Target": target}
+        for each in self.rounds:
+            cells[f"Rucket ÷ {each.peer}"] = format_ratio(each.median, each.low, each.high)
+            cells[f"CPU time ÷ {each.peer}"] = each.cpu_median
         return cells
 
 
@@ -107,7 +119,7 @@ def parse_layouts(text: str) -> list[Layout]:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmark and return the exit code."""
-    parser = Benchmark("loadtests.bench.disks", __doc__, ["minio", "mc"])
+    parser = Benchmark("loadtests.bench.disks", __doc__, ["minio", "mc", "baseline"])
     ROUNDS.add_arguments(parser)
     parser.add_argument(
         "--layouts", type=parse_layouts, default="1x4,1x8,3x4", help="default: %(default)s"
@@ -166,11 +178,12 @@ def _store(
         return MinioOnDisks(folder, disks, prefix, program=options.minio, mc=options.mc)
     kib = options.fragments_from_kib
     variables = {"RUCKET__CLUSTER__FRAGMENTS_FROM_BYTES": str(kib * KIB)} if kib else {}
-    return RucketOnDisks(folder, disks, prefix, variables)
+    program = options.baseline if name == BASELINE else None
+    return RucketOnDisks(folder, disks, prefix, variables, name=name, program=program)
 
 
 def _names(options: argparse.Namespace) -> list[str]:
-    return ["Rucket", "MinIO"] if options.minio else ["Rucket"]
+    return ["Rucket", *(name for name in (BASELINE, "MinIO") if getattr(options, name.lower()))]
 
 
 def _files(directories: Sequence[Path]) -> Iterator[tuple[Path, os.stat_result]]:
@@ -259,10 +272,14 @@ def _rate_row(
     options: argparse.Namespace,
     ratio_min: float | None,
 ) -> Row:
-    summaries, _ = summarize_samples(run_rounds(stores, [workload], ROUNDS.overridden(options)))
+    summaries, ratios = summarize_samples(
+        run_rounds(stores, [workload], ROUNDS.overridden(options))
+    )
     is_large = workload.size_bytes >= MIB
     rates = {row.store: row.mib_per_second if is_large else row.per_second for row in summaries}
-    return Row(f"{workload.name}, {'MiB/s' if is_large else 'per s'}", rates, ratio_min)
+    return Row(
+        f"{workload.name}, {'MiB/s' if is_large else 'per s'}", rates, ratio_min, rounds=ratios
+    )
 
 
 # --- Hard disks

@@ -4,16 +4,19 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from statistics import median
 
 from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.cluster.clients import READ, ClusterUsers
 from loadtests.bench.cluster.figures import p99_ms
 from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.reporting.results import Result, table_of
+from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, rotated
 from loadtests.bench.servers.deployment import Deployment, Server
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import FOLLOWER, UNENCRYPTED_BULK_DATA, Rucket
@@ -144,38 +147,55 @@ def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterat
     yield row
 
 
-def deployments(options: argparse.Namespace, folder: Path) -> Iterator[Deployment]:
+def deployments(options: argparse.Namespace, folder: Path) -> Iterator[Callable[[], Deployment]]:
     """Yield the stores to compare. Their settings are the defaults, unless their names differ."""
-    yield Rucket(folder, NODE_COUNT, tls=options.tls)
+    yield partial(Rucket, folder, NODE_COUNT, tls=options.tls)
     urgent = {"cluster": {"repair_priority": "high"}}
-    yield Rucket(folder, NODE_COUNT, name=_HIGH_PRIORITY, settings=urgent, tls=options.tls)
+    yield partial(Rucket, folder, NODE_COUNT, name=_HIGH_PRIORITY, settings=urgent, tls=options.tls)
     if not options.tls:
-        yield Rucket(folder, NODE_COUNT, name=_UNENCRYPTED, settings=UNENCRYPTED_BULK_DATA)
+        yield partial(Rucket, folder, NODE_COUNT, name=_UNENCRYPTED, settings=UNENCRYPTED_BULK_DATA)
     if options.baseline:
-        yield Rucket(folder, NODE_COUNT, name="Baseline", program=options.baseline, tls=options.tls)
+        yield partial(
+            Rucket, folder, NODE_COUNT, name="Baseline", program=options.baseline, tls=options.tls
+        )
     if options.minio:
-        yield Minio(folder, NODE_COUNT, program=options.minio, tls=options.tls)
+        yield partial(Minio, folder, NODE_COUNT, program=options.minio, tls=options.tls)
+
+
+def combine_rounds(rows: Sequence[Row]) -> Iterator[Row]:
+    """Yield the medians and the range of the rates for each store and number of clients."""
+    for store, clients in dict.fromkeys((row["Store"], row["Clients"]) for row in rows):
+        rounds = [row for row in rows if (row["Store"], row["Clients"]) == (store, clients)]
+        combined: Row = {"Store": store, "Clients": clients}
+        for column in [each for each in rounds[0] if each not in combined]:
+            values = [float(row[column]) for row in rounds if column in row]
+            combined[column] = median(values)
+            if column == "MiB/s":
+                combined["Range"] = f"{min(values):.0f}..{max(values):.0f}"
+        yield combined
 
 
 def measure(options: argparse.Namespace, folder: Path) -> Result:
-    """Measure one store after the other."""
+    """Measure one store after the other, in a different order in each round."""
     if options.mib < OBJECT_COUNT_MIN * options.object_mib:
         raise LoadError(f"--mib must be at least {OBJECT_COUNT_MIN} times --object-mib")
     require_free_space(folder, 2 * options.mib * MIB, "--mib")
     rows: list[Row] = []
-    for deployment in deployments(options, folder):
-        with deployment:
-            for row in measure_store(deployment, options):
-                log(f"{row['Store']}: {row['MiB/s']:.1f} MiB/s with {row['Clients']} clients")
-                rows.append(row)
+    for round_index in range(options.rounds):
+        for create in rotated(list(deployments(options, folder)), round_index):
+            with create() as deployment:
+                for row in measure_store(deployment, options):
+                    log(f"{row['Store']}: {row['MiB/s']:.1f} MiB/s with {row['Clients']} clients")
+                    rows.append(row)
     title = f"{options.mib:,} MiB in objects of {options.object_mib} MiB"
     title += ", with TLS everywhere" if options.tls else ". Only Rucket encrypts between nodes"
-    return Result("Rebuilding a disk", [table_of(title, rows)])
+    return Result("Rebuilding a disk", [table_of(title, combine_rounds(rows))])
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmark."""
     parser = Benchmark("loadtests.bench.rebuild", __doc__, ["minio", "baseline"])
+    parser.add_count("--rounds", ROUNDS_MIN_PUBLISHED, "number of rounds")
     parser.add_count("--mib", 4096, "MiB of objects to store, of which each node holds a quarter")
     parser.add_count("--object-mib", 16, "size of each object in MiB")
     parser.add_count("--clients", 4, "clients that write and read small objects on the other nodes")

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Protocol, Self
+from typing import Protocol, Self, TypeVar
 
 import psutil
 
@@ -17,9 +17,15 @@ from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import log
 from loadtests.bench.reporting.figures import Sample
 from loadtests.bench.units import number_between
-from loadtests.bench.workloads.basic_workloads import Workload
+from loadtests.bench.workloads.basic_workloads import Workload, pass_request_count
 
+T = TypeVar("T")
+
+ROUNDS_MIN_PUBLISHED = 5
 ROUNDS_MAX = 50
+WARM_UP_PASSES = 3
+"""A gateway caches a response from the third read of its object."""
+
 SECONDS_MAX = 120.0
 
 
@@ -37,12 +43,18 @@ class StoreUnderTest(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Rounds:
-    """How often and for how long each store runs each workload."""
+    """How often and for how long each store runs each workload.
+
+    Attributes:
+        warm_up_passes: How often each store serves `pass_request_count` requests before
+            the first round. A warm-up by time would leave the caches of a slow machine half empty.
+    """
 
     count: int
     seconds: float
     warm_up_s: float
     warms_up_once: bool = False
+    warm_up_passes: int = WARM_UP_PASSES
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Add the flags that override these defaults."""
@@ -56,14 +68,23 @@ class Rounds:
         parser.add_argument(
             "--warm-up-once", action="store_true", help="warm up only in the first round"
         )
+        parser.add_argument(
+            "--warm-up-passes",
+            type=number_between(int, 0, ROUNDS_MAX),
+            metavar="N",
+            help="how often a GET workload reads its objects before the first round "
+            f"(default: {self.warm_up_passes}, or 0 with --warm-up)",
+        )
 
     def overridden(self, options: argparse.Namespace) -> Self:
         """Apply the flags of `add_arguments`."""
+        passes = 0 if options.warm_up else self.warm_up_passes
         return type(self)(
             options.rounds or self.count,
             options.seconds or self.seconds,
             options.warm_up or self.warm_up_s,
             options.warm_up_once,
+            passes if options.warm_up_passes is None else options.warm_up_passes,
         )
 
 
@@ -94,13 +115,30 @@ def run_rounds(
         log(workload.name)
         for target in targets:
             workload.prepare(target.store)
+        for target in targets if rounds.warm_up_passes else ():
+            _fill_caches(target.store, workload, rounds)
         for round_index in range(rounds.count):
-            rotation = round_index % len(targets)
-            for target in [*targets[rotation:], *targets[:rotation]]:
+            for target in rotated(targets, round_index):
                 if rounds.warm_up_s and not (round_index and rounds.warms_up_once):
                     workload.stage(target.store).run(rounds.warm_up_s)
                 samples.append(_sample(target, workload, round_index, rounds.seconds))
     return samples
+
+
+def rotated(stores: Sequence[T], round_index: int) -> list[T]:
+    """Return the stores in the order for a round, so that no store always runs first."""
+    first = round_index % len(stores)
+    return [*stores[first:], *stores[:first]]
+
+
+def _fill_caches(store: Store, workload: Workload, rounds: Rounds) -> None:
+    remaining, seconds = rounds.warm_up_passes * pass_request_count(workload), rounds.seconds
+    while remaining > 0:
+        measured = workload.stage(store).run(seconds)
+        count = max(1, sum(map(len, measured.latencies_s.values())))
+        remaining -= count
+        # Each run starts with the first object again, so short runs would never reach the last.
+        seconds = min(max(rounds.seconds, measured.elapsed_s * remaining / count), SECONDS_MAX)
 
 
 def _sample(target: StoreUnderTest, workload: Workload, round_index: int, seconds: float) -> Sample:

@@ -19,7 +19,7 @@ from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.reporting.figures import summarize_samples
 from loadtests.bench.reporting.results import Result, combine
 from loadtests.bench.reporting.throughput import BASELINE, throughput_result
-from loadtests.bench.runner import Rounds, run_rounds, select
+from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio
@@ -30,7 +30,7 @@ from loadtests.bench.workloads.random_reads import add_random_reads_flag, random
 from rucket_platform.command_line import positive_int
 
 PARTS = ("deaths", "losses", "throughput")
-ROUNDS = Rounds(3, 2, 1)
+ROUNDS = Rounds(ROUNDS_MIN_PUBLISHED, 2, 1)
 NODE_COUNT = 3
 REPAIR_NODE_COUNT = 4
 FREE_SPACE_FACTOR = 1.5

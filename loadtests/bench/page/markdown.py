@@ -77,7 +77,7 @@ def headline_text(page: str) -> str:
                     "Deployment": deployment,
                     "Request": cells[0].rpartition(" clients ")[2],
                     "Rate": f"{cells[1]}/s" if "Requests/s" in row else f"{cells[1]} MiB/s",
-                    f"{TIMES} MinIO": row.get(f"{TIMES} MinIO"),
+                    f"{TIMES} MinIO": row.get(f"{TIMES} MinIO", "").partition(" ")[0] or None,
                 }
             )
     return markdown_table(table_of("", rows))

@@ -7,8 +7,8 @@ from pathlib import Path
 
 _SINGLE = "^16 clients (PUT|GET [0-9]+ KiB|GET 1 MiB|DELETE|mixed|LIST (1000 keys|50 folders))"
 _CLUSTER = "^16 clients (PUT|GET 1 )|^256 clients (PUT|GET) 1 KiB"
-_ROUNDS = "--rounds 5 --seconds 0.7 --warm-up 0.3 --warm-up-once"
-_QUICK_ROUNDS = "--rounds 1 --seconds 0.1 --warm-up 0.02"
+_ROUNDS = "--rounds 5 --seconds 0.7 --warm-up 0.3 --warm-up-once --warm-up-passes 3"
+_QUICK_ROUNDS = "--rounds 1 --seconds 0.1 --warm-up 0.02 --warm-up-passes 0"
 _DISKS = "loadtests.bench.disks"
 _FEW_OBJECTS = "--mib 256 --settle 15 --warm-up-once"
 _MEDIUM_OBJECTS = f"{_FEW_OBJECTS} --layouts 3x4 --sizes medium"
@@ -57,7 +57,7 @@ SECTIONS = (
         "loadtests.bench",
         "--rounds 5 --seconds 1 --warm-up 1 --warm-up-once --random-reads 200000 --only random",
         f"{_QUICK_ROUNDS} --random-reads 200",
-        ("garage",),
+        ("garage", "baseline"),
     ),
     Section(
         "throughput",
@@ -71,23 +71,25 @@ SECTIONS = (
         "loadtests.bench.coded",
         "--warm-up-once",
         f"{_QUICK_ROUNDS} --stream-mib 32 --idle-seconds 1",
-        ("minio",),
+        ("minio", "baseline"),
     ),
     Section(
         "rebuild",
         "loadtests.bench.rebuild",
         "--mib 2048",
-        "--mib 256 --object-mib 4 --calm 1 --seconds 3",
-        ("minio",),
+        "--rounds 1 --mib 256 --object-mib 4 --calm 1 --seconds 3",
+        ("minio", "baseline"),
     ),
-    Section("disks", _DISKS, f"{_FEW_OBJECTS} --sizes small large", _QUICK_DISKS, ("minio",)),
-    Section("small-replicas", _DISKS, _MEDIUM_OBJECTS, _QUICK_DISKS, ("minio",)),
+    Section(
+        "disks", _DISKS, f"{_FEW_OBJECTS} --sizes small large", _QUICK_DISKS, ("minio", "baseline")
+    ),
+    Section("small-replicas", _DISKS, _MEDIUM_OBJECTS, _QUICK_DISKS, ("minio", "baseline")),
     Section(
         "small-fragments",
         _DISKS,
         f"{_MEDIUM_OBJECTS} --fragments-from-kib 256",
         _QUICK_DISKS,
-        ("minio",),
+        ("minio", "baseline"),
     ),
     Section(
         "hard-disks",

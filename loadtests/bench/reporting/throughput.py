@@ -48,7 +48,9 @@ def _overview(summaries: Sequence[Summary], ratios: Sequence[Ratio]) -> Table:
     }
     for ratio in ratios:
         if ratio.peer != BASELINE:
-            rows[ratio.workload][f"{TIMES} {ratio.peer}"] = round(ratio.median, 2)
+            rows[ratio.workload][f"{TIMES} {ratio.peer}"] = format_ratio(
+                ratio.median, ratio.low, ratio.high
+            )
     return table_of("Throughput", rows.values())
 
 

@@ -73,9 +73,12 @@ class RucketOnDisks(OnDisks):
         disks: Sequence[Sequence[Path]],
         prefix: Sequence[str] = (),
         variables: Mapping[str, str] | None = None,
+        *,
+        name: str = "Rucket",
+        program: Path | None = None,
     ) -> None:
         self._given = variables or {}
-        super().__init__("Rucket", folder, disks, scripts_directory() / "rucket", prefix)
+        super().__init__(name, folder, disks, program or scripts_directory() / "rucket", prefix)
 
     @override
     def scrub(self) -> float:

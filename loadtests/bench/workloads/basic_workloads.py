@@ -43,6 +43,7 @@ clients retry those requests.
 PUT_POOL_BYTES = 1024 * MIB
 CHUNKED_POOL_BYTES = 256 * MIB
 PUT_POOL_COUNT_MAX = 8192
+CACHED_RESPONSE_BYTES_MAX = 16 * 1024
 GET_POOL_BYTES = 64 * MIB
 GET_POOL_COUNT_MAX = 1024
 GET_LARGE_POOL_BYTES = 512 * MIB
@@ -187,6 +188,12 @@ class GetObjects:
                 store.endpoint, _scripts_per_connection(script, self.connection_count), seconds
             ),
         )
+
+    @property
+    def pass_request_count(self) -> int:
+        """Small responses are cached by each gateway, and larger objects by the page cache."""
+        is_small = self.method == "HEAD" or self.size_bytes <= CACHED_RESPONSE_BYTES_MAX
+        return self._pool * (min(self.connection_count, CONNECTION_COUNT) if is_small else 1)
 
     @property
     def _pool(self) -> int:
@@ -347,6 +354,11 @@ class Mixed:
     @property
     def _pool(self) -> int:
         return _pool_count(self.size_bytes, GET_POOL_BYTES, GET_POOL_COUNT_MAX) - 1
+
+
+def pass_request_count(workload: Workload) -> int:
+    """Return how many requests offer each object to each cache once, or 0 if no cache matters."""
+    return workload.pass_request_count if isinstance(workload, GetObjects) else 0
 
 
 def _delete_request(store: Store, signer: Signer, keys: list[str]) -> Request:

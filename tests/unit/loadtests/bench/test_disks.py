@@ -8,6 +8,7 @@ import pytest
 from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.disks import Layout, Row, parse_layouts, used_bytes
 from loadtests.bench.hardware.hard_disks import IoGroup
+from loadtests.bench.reporting.figures import Ratio
 
 
 def test_a_layout_gives_each_node_its_own_disks() -> None:
@@ -53,3 +54,12 @@ def test_only_the_unwritten_end_of_a_large_file_is_left_out_of_the_space(tmp_pat
 
     assert used_bytes(preallocated, preallocated.stat()) == 4
     assert used_bytes(fragment, fragment.stat()) == 512 * fragment.stat().st_blocks
+
+
+def test_a_rate_is_judged_by_its_rounds_and_shows_their_range() -> None:
+    rounds = [Ratio("GET", "Rucket", peer, 0.6, 0.5, 1.3, 2.0) for peer in ("baseline", "MinIO")]
+    row = Row("rate", {"Rucket": 13.0, "MinIO": 10.0}, ratio_min=0.7, rounds=rounds)
+
+    assert row.misses_target
+    assert row.cells("")["Rucket ÷ MinIO"] == "0.60 (0.50..1.30)"
+    assert row.cells("")["CPU time ÷ baseline"] == 2.0

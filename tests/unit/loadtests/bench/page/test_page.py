@@ -51,7 +51,7 @@ def test_a_failed_section_does_not_lose_the_others(bench):
     assert main([]) == 1
 
     page = PAGE.read_text()
-    assert page.count("| PUT 1 KiB | 2,000 | 100 | 500 | 2.5 |") == len(SECTIONS) - 1
+    assert page.count("| PUT 1 KiB | 2,000 | 100 | 500 | 2.50 (2.50..2.50) |") == len(SECTIONS) - 1
     assert find_block(page, "failover")[1] == find_block(PAGE_TEXT, "failover")[1]
     bench.measured.clear()
     main(["--resume"])
@@ -65,7 +65,7 @@ def test_one_section_is_refreshed_with_its_command_and_commit():
     page = PAGE.read_text()
     assert "`make bench-page ARGS=--only=throughput` at commit abc, 2026-01-02. 2 Z80" in page
     assert replace_block(page, "throughput", "") == replace_block(PAGE_TEXT, "throughput", "")
-    assert "| Three nodes | PUT 1 KiB | 2,000/s | 2.5 |" in program.README.read_text()
+    assert "| Three nodes | PUT 1 KiB | 2,000/s | 2.50 |" in program.README.read_text()
 
 
 @pytest.mark.usefixtures("bench")

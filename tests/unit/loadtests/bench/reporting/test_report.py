@@ -79,7 +79,7 @@ def test_coded_report_has_rates_range_costs_and_idle_cpu():
 
     rates, costs = coded_result(samples, {"Rucket": 0.01}).published
 
-    assert rates.rows == (("GET", 32, 64, 0.5),)
+    assert rates.rows == (("GET", 32, 64, "0.50 (0.50..0.50)"),)
     assert [row[1] for row in costs.rows] == [3, 500, 1]
 
 

@@ -139,6 +139,9 @@ class ClusterSettings(Section):
             alter object data. Data is unencrypted only if both nodes have this value and the same
             region in `location`. Nodes still authenticate each other, and replication between
             regions is always encrypted.
+        tls_only: keep all traffic between this node and other nodes on standard TLS. Large
+            transfers then use no bulk connections, and need more CPU time. This setting excludes
+            ``encrypt_bulk_data = false``.
     """
 
     node_id: Annotated[str, AfterValidator(_name)] = ""
@@ -167,6 +170,7 @@ class ClusterSettings(Section):
     fragments_from_bytes: int = Field(default=1024 * 1024, ge=64 * 1024, le=1 << 40)
     local_reads: bool = False
     encrypt_bulk_data: bool = True
+    tls_only: bool = False
 
     @field_validator("levels")
     @classmethod
@@ -192,6 +196,15 @@ class ClusterSettings(Section):
         if text and is_metadata_address(parse_bind_address(text).host):
             raise ValueError(f"{text} is a cloud metadata service, which Rucket never contacts")
         return text
+
+    @model_validator(mode="after")
+    def _check_encryption(self) -> Self:
+        if self.tls_only and not self.encrypt_bulk_data:
+            raise ValueError(
+                "`tls_only = true` contradicts `encrypt_bulk_data = false`. Remove one of the two "
+                "settings"
+            )
+        return self
 
     @model_validator(mode="after")
     def _check_discovery(self) -> Self:

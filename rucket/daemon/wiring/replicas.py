@@ -195,6 +195,7 @@ def connect_cluster(
             is_fragment_run,
             estimate_space_bytes,
             settings.trusted_network,
+            is_tls_only=settings.tls_only,
         )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
@@ -260,6 +261,7 @@ async def serve_replicas(
         measure_space=local.replica_space_bytes,
         memory_bytes_max=settings.server.memory_share.buffer_bytes(MEMORY_BYTES_MAX),
         trusted_network=settings.cluster.trusted_network,
+        is_tls_only=settings.cluster.tls_only,
     )
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)

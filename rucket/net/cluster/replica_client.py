@@ -138,6 +138,7 @@ class ReplicaClient(BlobPeer):
         estimate_space: derives the free space from the disk usage of a peer that runs an earlier
             release. By default, such a peer is assumed to have free space.
         trusted_network: see `BulkOffer`.
+        is_tls_only: whether large transfers use ordinary links instead of bulk connections.
 
     Attributes:
         is_late: whether a request had been waiting for some time at the last check.
@@ -152,6 +153,8 @@ class ReplicaClient(BlobPeer):
         is_fragment_run: Callable[[BlobId, int], bool] = lambda *_: False,
         estimate_space: Callable[[DiskUsage], int] | None = None,
         trusted_network: bytes = b"",
+        *,
+        is_tls_only: bool = False,
     ) -> None:
         self.name = name
         self.is_late = False
@@ -182,9 +185,11 @@ class ReplicaClient(BlobPeer):
         self._owns_watch = watch is None
         self._watch = watch or PeerMonitor()
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
-        bulk_dialer = BulkDialer(self._watch.loop, client, trusted_network)
-        self._bulk_link = PeerLink(self, bulk_dialer, clock, sibling=self._link)
-        self._stream_link = PeerLink(self, BulkDialer(MainLoop(), client, trusted_network), clock)
+        dialer = TlsDialer if is_tls_only else partial(BulkDialer, trusted_network=trusted_network)
+        self._bulk_link = PeerLink(
+            self, dialer(self._watch.loop, client), clock, sibling=self._link
+        )
+        self._stream_link = PeerLink(self, dialer(MainLoop(), client), clock)
         self._links = self._link, self._bulk_link, self._stream_link
         self._watch.add(self)
 

@@ -95,6 +95,7 @@ class LinkService:
         measure_space: returns the free space to report in heartbeats. This call blocks.
         memory_bytes_max: replaces `MEMORY_BYTES_MAX`.
         trusted_network: see `BulkOffer`.
+        is_tls_only: whether to decline bulk connections. Peers then open an ordinary link.
 
     Attributes:
         reserved_bytes: the memory that is reserved for the pending requests and the unsent
@@ -110,7 +111,10 @@ class LinkService:
         measure_space: Callable[[], int] | None = None,
         memory_bytes_max: int | None = None,
         trusted_network: bytes = b"",
+        *,
+        is_tls_only: bool = False,
     ) -> None:
+        self._is_tls_only = is_tls_only
         self._trusted_network = trusted_network
         self.memory_bytes_max = memory_bytes_max or MEMORY_BYTES_MAX
         self._measure_space = measure_space
@@ -156,7 +160,7 @@ class LinkService:
 
     def _upgrade_to_bulk(self, scope: Scope) -> Message | None:
         """Returns the message that accepts a request for a bulk connection, or None to decline."""
-        if scope["raw_path"] != _BULK_PATH or scope[IS_OVER_CONNECTION_LIMIT]:
+        if scope["raw_path"] != _BULK_PATH or self._is_tls_only or scope[IS_OVER_CONNECTION_LIMIT]:
             return None
         try:
             offer = decode_offer(scope["headers"])

@@ -145,6 +145,7 @@ class Node:
         self.port = 0
         self.has_link = True
         self.trusted_network = b""
+        self.is_tls_only = False
         self._server: UpgradableServer | None = None
         self._tasks: AsyncioTasks | None = None
 
@@ -163,6 +164,7 @@ class Node:
             self._tasks,
             measure_space=self.own.replica_space_bytes,
             trusted_network=self.trusted_network,
+            is_tls_only=self.is_tls_only,
         )
         self._server = UpgradableServer(
             links.wrap(application) if self.has_link else application,
@@ -199,12 +201,18 @@ def client_of(
     *,
     has_link: bool = True,
     trusted_network: bytes = b"",
+    is_tls_only: bool = False,
 ) -> ReplicaClient:
     """A node on this machine, as another member has it."""
     clock = SystemClock()
     client = HttpClient(f"https://{HOST}:{port}", timeout_s, tls, server_name, clock)
     made = ReplicaClient(
-        name, client, clock, is_fragment_run=is_fragment_run, trusted_network=trusted_network
+        name,
+        client,
+        clock,
+        is_fragment_run=is_fragment_run,
+        trusted_network=trusted_network,
+        is_tls_only=is_tls_only,
     )
     made._watch.uses_links = has_link
     return made

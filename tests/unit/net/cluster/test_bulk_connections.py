@@ -180,6 +180,45 @@ def test_a_peer_without_bulk_connections_gets_an_ordinary_link(
     assert "node one" not in caplog.text
 
 
+def _is_tls(stream: bytes) -> bool:
+    """Returns whether a stream consists of TLS records. Source: RFC 8446, section 5.1."""
+    offset = 0
+    while offset + 5 <= len(stream):
+        kind, version, size_bytes = struct.unpack_from(">BHH", stream, offset)
+        if kind not in range(20, 24) or version not in (0x301, 0x303) or size_bytes > 2**14 + 256:
+            return False
+        offset += 5 + size_bytes
+    return True
+
+
+@pytest.mark.parametrize("side", ["client", "server", "neither"])
+def test_either_node_can_keep_all_traffic_on_standard_tls(node: Node, side: str) -> None:
+    node.is_tls_only = side == "server"
+    node.start()
+    options = {"timeout_s": WAIT_S_MAX, "is_tls_only": side == "client"}
+    streamed = SimpleQueue()
+
+    async def stream() -> None:
+        client.read_fragment(BLOB_ID, 0, MIB, streamed.put)
+
+    with (
+        closing(Relay(node.port)) as relay,
+        closing(client_of("one", relay.port, node.tls[1], **options)) as client,
+    ):
+        assert _upload(client)
+        assert client.read(BLOB_ID, 0, len(DATA)) == DATA
+        assert client.start_read(BLOB_ID, 0, MIB).wait(WAIT_S_MAX) == DATA[:MIB]
+        node._loop.run(stream())
+        assert streamed.get(timeout=WAIT_S_MAX).data == DATA[:MIB]
+
+    assert all(map(_is_tls, relay.streams)) == (side != "neither")
+
+
+def test_standard_tls_excludes_unencrypted_data() -> None:
+    with pytest.raises(ValueError, match="contradicts `encrypt_bulk_data = false`"):
+        ClusterSettings(tls_only=True, **PLAIN)
+
+
 def test_the_largest_batch_uses_a_bulk_connection(node: Node) -> None:
     node.start()
     ended = SimpleQueue[bool]()

@@ -27,12 +27,15 @@ class MachineSettings(Section):
             --check`` shows the plan.
         peer_bind: address at which nodes on other machines reach this machine's first node. Each
             node uses two consecutive ports. By default, the nodes use free ports on loopback.
+        direct_reads: let every gateway read the fragments of large objects from all disks. With
+            ``false``, only a disk's own node opens its files, and large GETs need more CPU time.
     """
 
     disks: tuple[Annotated[Path, AfterValidator(absolute_path)], ...] = ()
     convert: bool = False
     grow_to: int = Field(default=0, ge=0, le=DISK_COUNT_MAX)
     peer_bind: OptionalAddress = ""
+    direct_reads: bool = True
 
     @model_validator(mode="after")
     def _check_disks(self) -> Self:

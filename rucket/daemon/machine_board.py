@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.type_analysis import analyze_types
-from rucket.ports.machine import Machine, MachineView, NodeProgress
+from rucket.ports.machine import Machine, MachineView, NodeProgress, SharedDevice
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -25,6 +25,7 @@ T = TypeVar("T")
 
 _HEADER: Final = struct.Struct("<II")
 _VIEW_SIZE_BYTES: Final = 2 * 1024 * 1024
+_DEVICES_SIZE_BYTES: Final = 512 * 1024
 _SMALL_SIZE_BYTES: Final = 1024
 _READ_ATTEMPTS_MAX: Final = 100
 
@@ -49,7 +50,11 @@ class Readiness(NamedTuple):
     checked_s: float = 0.0
 
 
-analyze_types(MachineView, NodeProgress, Readiness)
+class _Devices(NamedTuple):
+    shared: tuple[SharedDevice, ...] = ()
+
+
+analyze_types(MachineView, NodeProgress, Readiness, _Devices)
 
 
 class SharedValue(Generic[T]):
@@ -91,13 +96,16 @@ class MachineBoard:
 
     Attributes:
         view: written by the supervisor.
-        progress: written by the maintenance process of each node, by the node's name.
+        progress, devices: written by the maintenance process of each node, by the node's name.
         readiness: written by each gateway.
     """
 
     def __init__(self, nodes: Iterable[str], gateways: Iterable[tuple[str, str]]) -> None:
         self.view = SharedValue(MachineView(), _VIEW_SIZE_BYTES)
         self.progress = {name: SharedValue(NodeProgress()) for name in nodes}
+        self.devices = {
+            name: SharedValue(_Devices(), _DEVICES_SIZE_BYTES) for name in self.progress
+        }
         self.readiness = {each: SharedValue(Readiness()) for each in gateways}
 
     def rivals_of(self, gateway: tuple[str, str]) -> list[Readiness]:
@@ -112,6 +120,7 @@ class MachineBoard:
     def forget_node(self, node: str) -> None:
         """Discards what a node has reported, because the node has stopped."""
         self.progress[node].clear()
+        self.devices[node].clear()
         for (other_node, _), value in self.readiness.items():
             if other_node == node:
                 value.clear()
@@ -131,3 +140,11 @@ class BoardLink(Machine):
     @override
     def report(self, progress: NodeProgress) -> None:
         self._board.progress[self._node].write(progress)
+
+    @override
+    def share_devices(self, devices: tuple[SharedDevice, ...]) -> None:
+        self._board.devices[self._node].write(_Devices(devices))
+
+    @override
+    def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
+        return self._board.devices[node].read().shared

@@ -59,6 +59,8 @@ async def main(
     parts = build_maintenance(settings, row_versions)
     gateway, cluster, spawn = parts.context, parts.cluster, parts.tasks.spawn_essential
     parts.commits.start()
+    if SIBLINGS.machine is not None:
+        SIBLINGS.machine.share_devices(parts.devices.blobs.shared_devices())
     clear_scratch(settings)
     resources = SystemResources(settings)
     resources.register(parts.index)

@@ -93,6 +93,18 @@ class NodeProgress(msgspec.Struct, frozen=True):
     has_drained: bool = False
 
 
+class SharedDevice(msgspec.Struct, frozen=True):
+    """A node's blob device, which the machine's other nodes may read.
+
+    Attributes:
+        share: the device's relative share of its node's fragments.
+    """
+
+    number: int
+    path: str
+    share: float
+
+
 class Machine(Protocol):
     """A node's link to its machine's supervisor. No method blocks."""
 
@@ -102,4 +114,12 @@ class Machine(Protocol):
 
     def report(self, progress: NodeProgress) -> None:
         """Replaces this node's previous report."""
+        ...
+
+    def share_devices(self, devices: tuple[SharedDevice, ...]) -> None:
+        """Offers this node's devices until the node stops, as it does when its disks change."""
+        ...
+
+    def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
+        """Returns the devices that a node of this machine offers."""
         ...

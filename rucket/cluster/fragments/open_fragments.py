@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from typing_extensions import override
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.names import BlobId
-    from rucket.ports.blobs import BlobReader, Blobs
+    from rucket.ports.blobs import BlobReader
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Promise, Tasks
 
@@ -40,6 +40,18 @@ READ_S_MAX: Final = 10.0
 """The timeout for a read. Readers bypass a slow device much earlier if they can."""
 
 _logger = logging.getLogger(__name__)
+
+
+class FragmentFiles(Protocol):
+    """The part of `Blobs` that reading fragments needs."""
+
+    def open(self, blob_id: BlobId, /) -> BlobReader:
+        """See `Blobs.open`."""
+        ...
+
+    def device_of(self, blob_id: BlobId, /) -> int:
+        """See `Blobs.device_of`."""
+        ...
 
 
 class OpenFragment(NamedTuple):
@@ -70,7 +82,7 @@ class OpenFragment(NamedTuple):
         return StoredBytes(self.reader.size_bytes, data, piece)
 
 
-def open_fragment(local: Blobs, blob_id: BlobId) -> OpenFragment:
+def open_fragment(local: FragmentFiles, blob_id: BlobId) -> OpenFragment:
     """Opens a local fragment. Blocks, and raises the same errors as `Blobs.open`."""
     coding = coding_of(blob_id)
     if coding is None:
@@ -86,7 +98,9 @@ def open_fragment(local: Blobs, blob_id: BlobId) -> OpenFragment:
         raise
 
 
-def _read_unlabeled(local: Blobs, blob_id: BlobId, offset: int, size_bytes: int) -> StoredBytes:
+def _read_unlabeled(
+    local: FragmentFiles, blob_id: BlobId, offset: int, size_bytes: int
+) -> StoredBytes:
     """Reads a fragment whose last header is damaged. The other pieces have their own headers."""
     with closing(local.open(blob_id)) as reader:
         size_bytes = min(size_bytes, reader.size_bytes - offset)
@@ -107,9 +121,24 @@ class OpenFragments(FragmentSource):
 
     A worker thread has exclusive use of the fragment that it reads, so no file is closed during a
     read. Other reads of that fragment wait, which also keeps the reads of a stream sequential.
+
+    Args:
+        open_count_max, open_s_max: Replace `OPEN_COUNT_MAX` and `OPEN_S_MAX`.
+        reads_on_loop: Whether data in the page cache is read without a worker thread.
     """
 
-    def __init__(self, local: Blobs, tasks: Tasks) -> None:
+    def __init__(
+        self,
+        local: FragmentFiles,
+        tasks: Tasks,
+        open_count_max: int | None = None,
+        open_s_max: float | None = None,
+        *,
+        reads_on_loop: bool = True,
+    ) -> None:
+        self._open_count_max = open_count_max
+        self._open_s_max = open_s_max
+        self._reads_on_loop = reads_on_loop
         self._local = local
         self._tasks = tasks
         self._idle: dict[BlobId, OpenFragment] = {}  # The oldest comes first.
@@ -124,7 +153,7 @@ class OpenFragments(FragmentSource):
         size_bytes: int,
         on_done: Callable[[StoredBytes | Exception], None],
     ) -> None:
-        fragment = self._idle.get(blob_id)
+        fragment = self._idle.get(blob_id) if self._reads_on_loop else None
         if fragment is not None and (found := fragment.read_cached(offset, size_bytes)):
             on_done(found)
             return
@@ -158,7 +187,8 @@ class OpenFragments(FragmentSource):
             read = queue.popleft()
             if not read.result.done():
                 fragment = await self._read_from_device(blob_id, fragment, *read)
-            while fragment and queue and (found := fragment.read_cached(*queue[0][:2])):
+            cached = fragment if self._reads_on_loop else None
+            while cached and queue and (found := cached.read_cached(*queue[0][:2])):
                 queue.popleft().result.set_result(found)
         del self._queues[blob_id]
         if fragment is not None:
@@ -174,18 +204,23 @@ class OpenFragments(FragmentSource):
     ) -> OpenFragment | None:
         """Sets the result, and returns the fragment that is open afterwards."""
 
+        def read_from(opened: OpenFragment) -> StoredBytes:
+            # A cached read copies the data only once.
+            found = None if self._reads_on_loop else opened.read_cached(offset, size_bytes)
+            return found or opened.read(offset, size_bytes)
+
         def read() -> StoredBytes:
             nonlocal fragment
             if fragment is not None:
                 with suppress(OperatingError):
-                    return fragment.read(offset, size_bytes)
+                    return read_from(fragment)
                 damaged, fragment = fragment, None  # Repair may have replaced the file.
                 damaged.reader.close()
             try:
                 fragment = open_fragment(self._local, blob_id)
             except CorruptionError:
                 return _read_unlabeled(self._local, blob_id, offset, size_bytes)
-            return fragment.read(offset, size_bytes)
+            return read_from(fragment)
 
         try:
             device = self._local.device_of(blob_id)
@@ -200,7 +235,7 @@ class OpenFragments(FragmentSource):
         return fragment
 
     def _keep(self, blob_id: BlobId, fragment: OpenFragment) -> None:
-        if len(self._idle) >= OPEN_COUNT_MAX:
+        if len(self._idle) >= (self._open_count_max or OPEN_COUNT_MAX):
             self._evict(next(iter(self._idle)))
         self._idle[blob_id] = fragment
         if not self._is_expiring:
@@ -208,7 +243,7 @@ class OpenFragments(FragmentSource):
             self._tasks.spawn(self._expire(), "expire fragments")
 
     async def _expire(self) -> None:
-        await self._tasks.sleep(OPEN_S_MAX)
+        await self._tasks.sleep(self._open_s_max or OPEN_S_MAX)
         self._is_expiring = False
         for blob_id in list(self._idle):
             self._evict(blob_id)

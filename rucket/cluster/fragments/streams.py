@@ -21,7 +21,7 @@ from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
 from rucket.cluster.fragments.gathering import FragmentNodes
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
-from rucket.cluster.slots import StreamedSlot, name_slots, slot_name, slots_on
+from rucket.cluster.slots import StreamedSlot, file_in, name_slots, slot_name, slots_on
 from rucket.model.feature_versions import LINK_VERSION
 from rucket.model.identifiers.slot_ids import slot_count_of, slot_ids
 from rucket.ports.blob_streams import BlobStream, BlobStreams
@@ -30,6 +30,7 @@ from rucket.store.blobs.blob_ids import coding_of
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rucket.cluster.fragments.sibling_disks import SiblingDisks
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blob_streams import BlobRange, FragmentSource, TransferBudget
@@ -68,7 +69,9 @@ class FragmentStreams(BlobStreams):
         tasks: Tasks,
         clock: Clock,
         budget: TransferBudget,
+        siblings: SiblingDisks | None = None,
     ) -> None:
+        self._siblings = siblings
         self.tasks = tasks
         self.clock = clock
         self.budget = budget
@@ -92,6 +95,8 @@ class FragmentStreams(BlobStreams):
         assert coding is not None, "only erasure-coded blobs are streamed"
         profile = Profile(*coding)
         sources = {members.local_name: self._local} | {peer.name: peer for peer in members.peers}
+        direct = {} if self._siblings is None else self._siblings.sources(members.peers)
+        sources.update(direct)
         holders = members.map.fragment_holders(blob_id, profile.fragment_count)
         slow = {peer.name for peer in members.peers_named(holders) if peer.is_unhealthy}
         if slot_count_of(blob_id) > 1:
@@ -102,6 +107,9 @@ class FragmentStreams(BlobStreams):
             }
             slow = {slot for node in slow for slot in slots_on(node, blob_id)}
         slots = name_slots(holders, blob_id)
+        for node, slot in zip(holders, slots, strict=True):
+            if node in direct and direct[node].is_stalled(file_in(slot, blob_id)):
+                slow.add(slot)
         nodes = FragmentNodes(blob_id, profile.data_count, list(sources), slots)
         nodes.numbers.update(self._moved.get(blob_id, ()))
         nodes.slow.update(slow)

@@ -374,6 +374,7 @@ def build_gateway(
         _GATEWAY_THREAD_COUNT,
         sync.strategy(sync.data),
         serves_requests=True,
+        machine=machine,
     )
     shared, cluster, directory = parts.context, parts.cluster, settings.storage.directory
     members = None if cluster is None else cluster.members
@@ -446,6 +447,7 @@ def _build_client(
     sync: SyncStrategy,
     *,
     serves_requests: bool,
+    machine: Machine | None = None,
 ) -> GatewayParts[ServiceContext]:
     clock, random = SystemClock(), SystemRandom()
     directory = settings.storage.directory
@@ -537,9 +539,17 @@ def _build_client(
         if serves_requests:
             from rucket.cluster.fragments.open_fragments import OpenFragments
             from rucket.cluster.fragments.streams import FragmentStreams
+            from rucket.daemon.wiring.replicas import build_sibling_disks
 
             fragments = OpenFragments(devices.blobs, tasks)
-            blob_streams = FragmentStreams(fragments, cluster.members, tasks, clock, budget)
+            blob_streams = FragmentStreams(
+                fragments,
+                cluster.members,
+                tasks,
+                clock,
+                budget,
+                build_sibling_disks(settings, machine),
+            )
     encryption = ObjectEncryption(
         settings.storage.encryption.key_ring(),
         is_enabled=settings.storage.encryption.enabled,

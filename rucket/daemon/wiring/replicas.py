@@ -22,6 +22,11 @@ from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fragments.open_fragments import OpenFragments
+from rucket.cluster.fragments.sibling_disks import (
+    QUEUED_PER_DISK_MAX,
+    THREADS_PER_DISK,
+    SiblingDisks,
+)
 from rucket.cluster.fullness import estimate_space_bytes
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
@@ -44,6 +49,7 @@ from rucket.datadir.run_files import (
     repair_work_file,
 )
 from rucket.devices.node_devices import DeviceWatch, open_node_devices
+from rucket.disk.os_disk import OsDisk
 from rucket.jobs.reclaiming.compaction import PacedCompaction
 from rucket.jobs.redundancy.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.algorithms.health import Health
@@ -54,15 +60,17 @@ from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
+from rucket.observe.metrics.device_metrics import DirectReadMetrics
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.running_time import RUNNING_TIME, RunningClock
-from rucket.runtime.system import SystemClock
+from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
+from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
 from rucket.store.space_budget import Purpose
@@ -89,6 +97,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
+    from rucket.ports.machine import Machine
     from rucket.ports.replicas import ReplicaStore
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
@@ -203,6 +212,23 @@ def connect_cluster(
     if index is not None:
         cluster.update(read_cluster(index, settings))
     return cluster
+
+
+def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingDisks | None:
+    """Builds a gateway's direct access to the disks of its machine, if it should have any.
+
+    The threads are never joined, because they only read and may be stuck on a disk.
+    """
+    if machine is None or not settings.machine.direct_reads:
+        return None
+    disk, tasks = OsDisk(), AsyncioTasks(THREADS_PER_DISK, QUEUED_PER_DISK_MAX)
+    return SiblingDisks(
+        machine,
+        lambda device: FileBlobs(disk, device.path, device.number, SystemRandom()),
+        tasks,
+        tasks.stalled_s,
+        DirectReadMetrics().record,
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -248,3 +248,32 @@ class DeviceUnsyncedMetrics:
         """Records the blobs and bytes that are acknowledged but not yet synced."""
         self._blobs.set(blob_count)
         self._bytes.set(size_bytes)
+
+
+@enum.unique
+class DirectRead(enum.StrEnum):
+    """The result of a direct read from the disk of another node on the same machine."""
+
+    OK = "ok"
+    NO_DISK = "no_disk"
+    MISSING = "missing"
+    DAMAGED = "damaged"
+    STALLED = "stalled"
+    FAILED = "failed"
+
+
+class DirectReadMetrics:
+    """Counts the reads of `rucket.cluster.fragments.sibling_disks`."""
+
+    def __init__(self) -> None:
+        reads = counter(
+            "rucket_direct_reads_total",
+            "Fragment reads from the disks of other nodes on the same machine. Any result other "
+            "than ok (no_disk, missing, damaged, stalled or failed) is a fallback to the owner.",
+            "result",
+        )
+        self._counters = {each: reads.labels(each.value) for each in DirectRead}
+
+    def record(self, result: DirectRead) -> None:
+        """Counts a read."""
+        self._counters[result].inc()

@@ -45,6 +45,7 @@ from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.model.identifiers.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
 from rucket.model.messages.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
+from rucket.ports.machine import SharedDevice
 from rucket.ports.replicas import BlobHead, DiskCounts
 from rucket.store.blobs.blob_ids import (
     PackedOrigin,
@@ -268,6 +269,14 @@ class NodeBlobs(Blobs):
         self._devices, self._spread = devices, _spread_over(devices.values())
         self._flagged -= {number}
         self._free_bytes[number] = (float("-inf"), _FREE_BYTES_UNKNOWN)
+
+    def shared_devices(self) -> tuple[SharedDevice, ...]:
+        """Returns the devices that other nodes of the same machine may read. Does not block."""
+        return tuple(
+            SharedDevice(each.number, each.path, each.weight * each.capacity_bytes)
+            for each in self._devices.values()
+            if not each.is_draining
+        )
 
     def return_count(self) -> int:
         """See `ReplicaStore.return_count`."""

@@ -101,7 +101,11 @@ class VerifiedBlocks:
         """Like `read`, but returns None if the read would have to wait for the device."""
         first, end = self.align_to_blocks(offset, size_bytes)
         data = self._file.read_cached_at(self._start + first, end - first)
-        return None if data is None else self.verify_and_slice(data, first, end, offset, size_bytes)
+        if data is None:
+            return None
+        if len(data) > size_bytes > self._block_size_bytes:
+            data = memoryview(data)  # Slicing would otherwise copy a large range.
+        return self.verify_and_slice(data, first, end, offset, size_bytes)
 
     def align_to_blocks(self, offset: int, size_bytes: int) -> tuple[int, int]:
         """Returns the start and end offsets of a range, expanded to block boundaries."""

@@ -10,10 +10,10 @@ import pytest
 
 from rucket.cluster.blobs.coded_blobs import open_coded
 from rucket.cluster.erasure import Coder
-from rucket.cluster.fragments import open_fragments
+from rucket.cluster.fragments import open_fragments, sibling_disks
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, Gathering
 from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S_MAX
-from rucket.model.errors import CorruptionError, DeviceUnavailableError
+from rucket.model.errors import CorruptionError, DeviceUnavailableError, OverloadedError
 from rucket.model.messages.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
 from rucket.ports.blob_streams import BlobRange
@@ -23,6 +23,7 @@ from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import TransferMemory
 from rucket.wire.internode import link_server
 from tests.simulation.transfers.limits import STRIPE_BYTES, TRANSFER_LIMITS
+from tests.simulation.transfers.one_machine import OneMachine
 from tests.simulation.transfers.world import FAULTS, TransferWorld, limit_cpu
 
 PROFILES = ((2, 2), (3, 2), (4, 2), (8, 4))
@@ -67,6 +68,10 @@ def run_seed(seed):
     if seed % 4 == 3:  # A CPU limit is no failure, so it may hit every node that is not frozen.
         for process in (world.process, *(each.process for each in healthy)):
             limit_cpu(process)
+    if seed % 7 >= 5:
+        machine = OneMachine(world)
+        for _ in range(5):
+            world.scheduler.call_later(random.random() * 0.3, machine.disturb)
 
     async def client(_):
         for _ in range(3):
@@ -327,3 +332,59 @@ def test_the_number_of_open_fragments_is_limited(world, monkeypatch):
     world.run(world.tasks.sleep(0.1))
 
     assert max(len(node.readers) for node in world.nodes.values()) == 2
+
+
+def test_a_machine_reads_its_disks_without_the_network_and_soon_closes_the_files(world):
+    machine, (whole, data) = OneMachine(world), store(world)
+
+    assert world.run(world.read(whole)) == data
+
+    assert (set(machine.results), world.transferred_bytes) == ({"ok"}, 0)
+    world.run(world.tasks.sleep(2 * sibling_disks.OPEN_S_MAX))
+    assert not any(node.readers for node in world.members.peers)
+
+
+DIRECT_FAULTS = [
+    ("no_disk", lambda machine, name: machine.set_failed(name)),
+    ("no_disk", lambda machine, name: machine.board.forget_node(name)),
+    ("missing", lambda machine, name: machine.errors.update({name: FileNotFoundError()})),
+    ("damaged", lambda machine, name: machine.errors.update({name: CorruptionError("a", "b")})),
+    ("failed", lambda machine, name: machine.errors.update({name: OverloadedError("busy")})),
+]
+
+
+@pytest.mark.parametrize(("reason", "fault"), DIRECT_FAULTS)
+def test_a_failed_direct_read_is_counted_and_repeated_by_the_owner(world, reason, fault):
+    machine, (whole, data) = OneMachine(world), store(world)
+    owner, *others = world.remote_holders(whole.blob_id)
+    for node in others[-2:]:
+        node.mark_down(None)  # No parity can hide a missing fallback.
+    fault(machine, owner.name)
+
+    assert world.run(world.read(whole)) == data
+
+    assert set(machine.results) == {"ok", reason}
+    assert owner.link.transferred_bytes == world.transferred_bytes > 0
+
+
+def test_a_hung_disk_of_the_machine_is_bypassed_then_avoided_and_can_be_replaced(world):
+    machine, (whole, data) = OneMachine(world), store(world, 4)
+    owner = world.remote_holders(whole.blob_id)[0]
+    owner.cached_share = 1
+    world.run(world.read(whole))
+    (reader,) = owner.readers
+    reader.read_cached = lambda *_: pytest.fail("the event loop touched a hung disk")
+    owner.hung_devices.add(0)
+
+    def seconds_to_read():
+        started_s = world.clock.monotonic_s()
+        assert world.run(world.read(whole)) == data
+        return world.clock.monotonic_s() - started_s
+
+    assert HEDGE_AFTER_S <= seconds_to_read() < HEDGE_AFTER_S_MAX
+    machine.stalled_s = 5.0
+    assert seconds_to_read() < HEDGE_AFTER_S
+    machine.mount(owner.name, generation=2)
+    assert seconds_to_read() < HEDGE_AFTER_S
+    assert owner.open_count == 2
+    del reader.read_cached

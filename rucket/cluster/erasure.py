@@ -265,15 +265,21 @@ class Coder:
         Raises:
             CorruptionError: There are too few pieces, or they are inconsistent.
         """
+        return self.rebuild_all(pieces, [number])[0]
+
+    def rebuild_all(self, pieces: Sequence[Buffer], numbers: Sequence[int]) -> Sequence[Buffer]:
+        """Like `rebuild`, but reconstructs several pieces in one pass over a full stripe."""
         if self._direct is not None and (sources := self._full_bodies(pieces)):
-            built = self._new_full_piece(number)
-            self._direct.compute(sources, {number: memoryview(built)[HEADER_SIZE_BYTES:]})
-            return built
+            built = {number: self._new_full_piece(number) for number in numbers}
+            bodies = {number: memoryview(built[number])[HEADER_SIZE_BYTES:] for number in built}
+            self._direct.compute(sources, bodies)
+            return [built[number] for number in numbers]
+        copies = list(map(bytes, pieces))
         try:
-            piece: bytes = self._driver.reconstruct(list(map(bytes, pieces)), [number])[0]
+            # PyECLib would reorder several numbers.
+            return [self._driver.reconstruct(copies, [number])[0] for number in numbers]
         except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
-        return piece
 
     def _full_bodies(self, pieces: Sequence[Buffer]) -> dict[int, memoryview] | None:
         """Returns the data of the pieces, if they are exactly enough pieces of a full stripe."""

@@ -18,7 +18,7 @@ from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.fragments.streams import RUN_STRIPES_MAX
 from rucket.cluster.placement import group_of
 from rucket.cluster.slots import node_of, slot_name, slots_on
-from rucket.model.errors import CorruptionError, DeviceError
+from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
@@ -49,8 +49,8 @@ _READS_IN_FLIGHT: Final = 2
 _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 
-_Chunks: TypeAlias = "Generator[tuple[Buffer, int], None, None]"
-"""The chunks of a file, each with the number of bytes that were fetched and are not yet charged."""
+_Chunks: TypeAlias = "Generator[tuple[Sequence[Buffer], int], None, None]"
+"""The next chunk of each file, and the number of bytes that were fetched but not yet charged."""
 
 _logger = logging.getLogger(__name__)
 
@@ -210,7 +210,7 @@ class BlobFetcher:
                 return
             for offset in range(0, census.size_bytes, BLOCK_SIZE_BYTES):
                 size_bytes = min(BLOCK_SIZE_BYTES, census.size_bytes - offset)
-                yield _read_from_any(reads, offset, size_bytes), size_bytes
+                yield [_read_from_any(reads, offset, size_bytes)], size_bytes
 
     def build_fragment(
         self,
@@ -226,25 +226,50 @@ class BlobFetcher:
                 fragment is built, just before the file is renamed to its final name.
             file_id: The file to store. None means the file with the ID of the blob.
         """
-        coding = coding_of(census.blob_id)
-        assert coding is not None, "only erasure-coded blobs have fragments"
-        coder = coder_for(Profile(*coding))
+        coder = _coder_of(census)
         sources = self._fragment_sources(census)
         owners = {name for name, held in census.fragment_numbers.items() if held == number}
         attempts = [
             _copy_fragment(source, census, coder, number)
             for source in self._members.sources_named(sorted(owners), self._local)
         ]
-        attempts.append(self._rebuild(sources, census, coder, number))
+        attempts.append(self._rebuild(sources, census, coder, [number]))
         attempts.append(self._rebuild_with_damaged(census, coder, number))
         return (yield from self._store(census, attempts, may_store, file_id))
+
+    def rebuild_together(
+        self, census: Census, numbers: Mapping[BlobId, int], may_store: Callable[[], bool]
+    ) -> Generator[int, None, list[BlobId]]:
+        """Rebuilds several fragments from one read of the blob. Returns the stored files.
+
+        Args:
+            numbers: The fragment for each file. If disks are scarce, the first files get them.
+            may_store: See `build_fragment`.
+        """
+        writers: dict[BlobId, BlobWriter] = {}
+        stored: list[BlobId] = []
+        with ExitStack() as stack:
+            stack.callback(self._written_bytes.pop, census.blob_id, None)
+            for file_id in numbers:
+                with suppress(NoFreeDiskError):
+                    writers[file_id] = self._local.create_replica(file_id, census.size_bytes)
+                    stack.callback(writers[file_id].abort)
+            sources, wanted = self._fragment_sources(census), [numbers[each] for each in writers]
+            chunks = self._rebuild(sources, census, _coder_of(census), wanted)
+            stack.callback(chunks.close)
+            if writers and (yield from self._write(census, chunks, list(writers.values()))):
+                for file_id, writer in writers.items():
+                    with suppress(NoFreeDiskError):
+                        if self._finish(census, writer, may_store):
+                            stored.append(file_id)
+        return stored
 
     def _rebuild(
         self,
         sources: Sequence[SlotSource],
         census: Census,
         coder: Coder,
-        number: int,
+        numbers: Sequence[int],
         local: BlobReader | None = None,
     ) -> _Chunks:
         reader = FragmentReader(
@@ -268,9 +293,9 @@ class BlobFetcher:
                     and count % RUN_STRIPES_MAX
                     and count < reader.stripe_count
                 ):
-                    yield coder.rebuild(pieces, number), 0
+                    yield coder.rebuild_all(pieces, numbers), 0
                 else:
-                    yield coder.rebuild(pieces, number), cost_bytes
+                    yield coder.rebuild_all(pieces, numbers), cost_bytes
                     cost_bytes = 0
 
     def _rebuild_with_damaged(self, census: Census, coder: Coder, number: int) -> _Chunks:
@@ -294,7 +319,7 @@ class BlobFetcher:
             local = self._local.open(blob_id)
         if further or local is not None:
             sources = self._fragment_sources(census) + further
-            yield from self._rebuild(sources, census, coder, number, local)
+            yield from self._rebuild(sources, census, coder, [number], local)
 
     def _fragment_sources(self, census: Census) -> list[SlotSource]:
         """Like `_sources`, but returns slots. This node's other slots come first."""
@@ -321,44 +346,55 @@ class BlobFetcher:
         for chunks in attempts:
             writer = self._local.create_replica(file_id or blob_id, census.size_bytes)
             try:
-                if (yield from self._write(census, chunks, writer)):
-                    with self._lock:
-                        if not (self._is_referenced(blob_id) and may_store()):
-                            return False
-                    writer.finish()
-                    return True
+                if (yield from self._write(census, chunks, [writer])):
+                    return self._finish(census, writer, may_store)
             finally:
                 self._written_bytes.pop(blob_id, None)
                 chunks.close()
                 writer.abort()  # This does nothing to a finished blob.
         return False
 
+    def _finish(self, census: Census, writer: BlobWriter, may_store: Callable[[], bool]) -> bool:
+        with self._lock:
+            if not (self._is_referenced(census.blob_id) and may_store()):
+                return False
+        writer.finish()
+        return True
+
     def _write(
-        self, census: Census, chunks: _Chunks, writer: BlobWriter
+        self, census: Census, chunks: _Chunks, writers: Sequence[BlobWriter]
     ) -> Generator[int, None, bool]:
         """Writes chunks in runs of whole pages, which bypass the page cache.
 
         Returns False if the source fails. Errors of the local device are raised.
         """
         blob_id, total_bytes = census.blob_id, 0
-        buffered: list[Buffer] = []
+        buffers: list[list[Buffer]] = [[] for _ in writers]
         while True:
             try:
-                chunk, cost_bytes = next(chunks)
+                parts, cost_bytes = next(chunks)
             except StopIteration:
                 return total_bytes == census.size_bytes
             except _SOURCE_ERRORS as error:
                 _logger.info("blob %s cannot be repaired at the moment: %s", blob_id.hex(), error)
                 return False
-            buffered.append(chunk)
-            self._written_bytes[blob_id] = total_bytes = total_bytes + len(chunk)
+            total_bytes += len(parts[0])
+            self._written_bytes[blob_id] = total_bytes * len(writers)
             is_last = total_bytes >= census.size_bytes
-            if is_last or sum(map(len, buffered)) >= CHUNK_SIZE_BYTES:
-                data = b"".join(buffered)
-                end = len(data) if is_last else len(data) - len(data) % _PAGE_SIZE_BYTES
-                writer.write(memoryview(data)[:end])
-                buffered = [data[end:]] if end < len(data) else []
+            for writer, buffered, part in zip(writers, buffers, parts, strict=True):
+                buffered.append(part)
+                if is_last or sum(map(len, buffered)) >= CHUNK_SIZE_BYTES:
+                    data = b"".join(buffered)
+                    end = len(data) if is_last else len(data) - len(data) % _PAGE_SIZE_BYTES
+                    writer.write(memoryview(data)[:end])
+                    buffered[:] = [data[end:]] if end < len(data) else []
             yield cost_bytes + REQUEST_COST_BYTES
+
+
+def _coder_of(census: Census) -> Coder:
+    coding = coding_of(census.blob_id)
+    assert coding is not None, "only erasure-coded blobs have fragments"
+    return coder_for(Profile(*coding))
 
 
 def _read_batches(
@@ -401,7 +437,7 @@ def _read_file(source: SlotSource, census: Census, chunk_size_bytes: int) -> _Ch
             reads.append(source.start_read(census.blob_id, offset, size_bytes))
             offset += size_bytes
         data = _wait_for(reads.popleft())
-        yield data, len(data)
+        yield [data], len(data)
 
 
 def _copy_fragment(source: SlotSource, census: Census, coder: Coder, number: int) -> _Chunks:
@@ -410,8 +446,10 @@ def _copy_fragment(source: SlotSource, census: Census, coder: Coder, number: int
     The peer may replace its fragment with a different fragment at any time.
     """
     piece_size_bytes = coder.full_piece_size_bytes
-    for data, cost_bytes in _read_file(source, census, piece_size_bytes * coder.profile.data_count):
+    for (data,), cost_bytes in _read_file(
+        source, census, piece_size_bytes * coder.profile.data_count
+    ):
         for offset in range(0, len(data), piece_size_bytes):
             if coder.parse_header(data[offset : offset + HEADER_SIZE_BYTES]).number != number:
                 raise FileNotFoundError(f"node {source.name} no longer has fragment {number}")
-        yield data, cost_bytes
+        yield [data], cost_bytes

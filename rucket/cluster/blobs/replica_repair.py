@@ -981,12 +981,16 @@ class ReplicaRepairer:
         outcome = _Outcome(has_failed=not numbers)
         held = set(census.fragment_numbers.values())
         # If there are too few disks, the fragments that add redundancy come first.
-        for slot in sorted(numbers, key=lambda each: (numbers[each] in held, each)):
+        numbers = dict(sorted(numbers.items(), key=lambda each: (each[1] in held, each[0])))
+        outcome.stored += yield from self._build_together(census, cluster_map, numbers)
+        for slot, number in numbers.items():
             file_id = file_in(slot, census.blob_id)
+            if file_id in outcome.stored:
+                continue
             try:
                 if not self._ports.local.has_disk_for(file_id):
                     outcome.lacks_disk = True
-                elif (yield from self._build_fragment(census, cluster_map, slot, numbers[slot])):
+                elif (yield from self._build_fragment(census, cluster_map, slot, number)):
                     outcome.stored.append(file_id)
                 else:
                     outcome.has_failed = True
@@ -994,6 +998,30 @@ class ReplicaRepairer:
             except NoFreeDiskError:
                 outcome.lacks_disk = True
         return outcome
+
+    def _build_together(
+        self, census: Census, cluster_map: ClusterMap, numbers: Mapping[str, int]
+    ) -> Generator[int, None, list[BlobId]]:
+        """Fills all empty and damaged slots at once, if one of them needs the whole blob anyway.
+
+        A slot with a duplicate is left out, because its old file must be removed under a guard.
+        """
+        members, blob_id = self._ports.members, census.blob_id
+        intact = {
+            slot: number
+            for slot, number in census.fragment_numbers.items()
+            if slot not in numbers or file_in(slot, blob_id) not in self._damaged
+        }
+        slots = {file_in(slot, blob_id): slot for slot in numbers if slot not in intact}
+        wanted = {file_id: numbers[slot] for file_id, slot in slots.items()}
+        if len(wanted) <= 1 or set(wanted.values()) <= set(intact.values()):
+            return []
+        stored = yield from self._fetcher.rebuild_together(
+            census, wanted, lambda: members.map is cluster_map
+        )
+        for file_id in stored:
+            self._record_built(blob_id, slots[file_id], wanted[file_id])
+        return stored
 
     def _build_fragment(
         self, census: Census, cluster_map: ClusterMap, slot: str, number: int
@@ -1017,11 +1045,15 @@ class ReplicaRepairer:
             return not has_duplicate or self._removal.remove_duplicate(file_id)
 
         is_stored = yield from self._fetcher.build_fragment(census, number, may_store, file_id)
-        if is_stored and self._needs_census(blob_id, {slot: number}):
+        if is_stored:
+            self._record_built(blob_id, slot, number)
+        return is_stored
+
+    def _record_built(self, blob_id: BlobId, slot: str, number: int) -> None:
+        if self._needs_census(blob_id, {slot: number}):
             # A holder with another view of the cluster may be building the same number.
             self._comparison.record_irregular(blob_id)
             self._is_inconclusive = True
-        return is_stored
 
     def _record_stored(self, blob_id: BlobId, size_bytes: int) -> None:
         self._record_file(blob_id, size_bytes)

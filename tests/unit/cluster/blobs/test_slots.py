@@ -7,6 +7,7 @@ import pytest
 
 from rucket.cluster.blobs import blob_holds, replica_repair
 from rucket.cluster.blobs.census import take_census
+from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.repair_backlog import locate_blobs
 from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
@@ -279,6 +280,50 @@ def test_repair_rebuilds_a_whole_node(store):
     assert store.file_counts(blob_id) == [[1] * 4] * 3
     store.nodes[1].stop()
     assert read(store.cluster.blobs[0], blob_id) == DATA
+
+
+def _lose_slots(store, monkeypatch, on_read):
+    """Deletes the last node's fragments and returns them. Reports each stripe that repair reads."""
+    blob_id, own, pieces = store.put(), store.nodes[2].own, FragmentReader.pieces
+    lost = {file_id: read(own, file_id) for file_id in slot_ids(blob_id)}
+    own.delete(blob_id)
+
+    def observed(reader, stripe):
+        on_read(stripe)
+        return pieces(reader, stripe)
+
+    monkeypatch.setattr(FragmentReader, "pieces", observed)
+    return blob_id, lost
+
+
+@pytest.mark.parametrize("disk_count", [4, 3])
+def test_repair_reads_a_blob_once_for_all_slots_of_its_node(store, monkeypatch, disk_count):
+    stripes, own = [], store.nodes[2].own
+    blob_id, lost = _lose_slots(store, monkeypatch, stripes.append)
+    if disk_count == 3:
+        store.unmount(2, 3)
+
+    store.keepers[2].run()
+
+    assert stripes == [0, 1]
+    assert store.file_counts(blob_id)[2][:disk_count] == [1] * disk_count
+    assert all(read(own, file_id) == lost[file_id] for file_id, _ in own.list_files(None, 9))
+    assert not own._slots._claims
+
+
+def test_slots_are_rebuilt_separately_after_their_common_read_has_failed(store, monkeypatch):
+    stripes, own = [], store.nodes[2].own
+
+    def fail_once(stripe):
+        stripes.append(stripe)
+        if stripes == [0, 1]:
+            raise FileNotFoundError
+
+    _, lost = _lose_slots(store, monkeypatch, fail_once)
+
+    store.keepers[2].run()
+
+    assert {file_id: read(own, file_id) for file_id in lost} == lost
 
 
 def test_a_returning_disk_frees_the_disk_that_stood_in_for_it(store):

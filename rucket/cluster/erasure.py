@@ -265,21 +265,45 @@ class Coder:
         Raises:
             CorruptionError: There are too few pieces, or they are inconsistent.
         """
-        return self.rebuild_all(pieces, [number])[0]
-
-    def rebuild_all(self, pieces: Sequence[Buffer], numbers: Sequence[int]) -> Sequence[Buffer]:
-        """Like `rebuild`, but reconstructs several pieces in one pass over a full stripe."""
         if self._direct is not None and (sources := self._full_bodies(pieces)):
-            built = {number: self._new_full_piece(number) for number in numbers}
-            bodies = {number: memoryview(built[number])[HEADER_SIZE_BYTES:] for number in built}
-            self._direct.compute(sources, bodies)
-            return [built[number] for number in numbers]
-        copies = list(map(bytes, pieces))
+            built = self._new_full_piece(number)
+            self._direct.compute(sources, {number: memoryview(built)[HEADER_SIZE_BYTES:]})
+            return built
         try:
-            # PyECLib would reorder several numbers.
-            return [self._driver.reconstruct(copies, [number])[0] for number in numbers]
+            piece: bytes = self._driver.reconstruct(list(map(bytes, pieces)), [number])[0]
         except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
+        return piece
+
+    def rebuild_runs(self, runs: Sequence[memoryview], numbers: Sequence[int]) -> Sequence[Buffer]:
+        """Like `rebuild`, but for consecutive pieces of several fragments.
+
+        The code works byte by byte, so one call covers all full stripes together with their
+        headers. The computed headers are meaningless, and are then overwritten.
+        """
+        step, size_bytes = self.full_piece_size_bytes, len(runs[0])
+        offsets = range(0, size_bytes, step)
+        if self._direct is None or not (sources := self._full_runs(runs)):
+            stripes = [[run[offset : offset + step] for run in runs] for offset in offsets]
+            return [b"".join(self.rebuild(each, number) for each in stripes) for number in numbers]
+        built = {number: memoryview(uninitialized(size_bytes)) for number in numbers}
+        self._direct.compute(sources, built)
+        for number, run in built.items():
+            for offset in offsets:
+                run[offset : offset + HEADER_SIZE_BYTES] = self._full_headers[number]
+        return [built[number] for number in numbers]
+
+    def _full_runs(self, runs: Sequence[memoryview]) -> dict[int, memoryview] | None:
+        """Returns the runs by fragment number, if they are exactly enough runs of full stripes."""
+        step, size_bytes = self.full_piece_size_bytes, len(runs[0])
+        if size_bytes % step or not self._full_bodies([run[:step] for run in runs]):
+            return None
+        for run in runs:
+            headers = {bytes(run[at : at + HEADER_SIZE_BYTES]) for at in range(0, size_bytes, step)}
+            if len(run) != size_bytes or len(headers) > 1:
+                return None
+        by_number = {self.parse_header(run).number: run for run in runs}
+        return {number: by_number[number] for number in sorted(by_number)}
 
     def _full_bodies(self, pieces: Sequence[Buffer]) -> dict[int, memoryview] | None:
         """Returns the data of the pieces, if they are exactly enough pieces of a full stripe."""

@@ -23,6 +23,8 @@ from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.encoding.raw_buffers import fill
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -119,7 +121,7 @@ def write_pages(descriptor: int, offset: int, queue: BufferQueue, buffer: memory
         return offset  # the buffered fallback will report any real error
     try:
         while size_bytes := min(len(buffer), queue.size_bytes // PAGE_SIZE_BYTES * PAGE_SIZE_BYTES):
-            _fill(buffer, queue.take(size_bytes))
+            fill(buffer, queue.take(size_bytes))
             written = _try_direct_write(direct_descriptor, buffer[:size_bytes], offset)
             offset += written
             if written < size_bytes:
@@ -128,13 +130,6 @@ def write_pages(descriptor: int, offset: int, queue: BufferQueue, buffer: memory
     finally:
         os.close(direct_descriptor)
     return offset
-
-
-def _fill(buffer: memoryview, views: Sequence[memoryview]) -> None:
-    end = 0
-    for view in views:
-        buffer[end : end + len(view)] = view
-        end += len(view)
 
 
 def _try_direct_write(direct_descriptor: int, data: memoryview, offset: int) -> int:

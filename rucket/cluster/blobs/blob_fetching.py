@@ -15,9 +15,9 @@ from typing_extensions import override
 
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
-from rucket.cluster.fragments.streams import RUN_STRIPES_MAX
 from rucket.cluster.placement import group_of
 from rucket.cluster.slots import node_of, slot_name, slots_on
+from rucket.model.encoding.raw_buffers import fill, uninitialized
 from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.identifiers.slot_ids import slot_ids
@@ -283,20 +283,7 @@ class BlobFetcher:
             hedging=self._hedging,
         )
         with closing(reader):
-            cost_bytes = 0
-            for count in range(1, reader.stripe_count + 1):
-                pieces = reader.pieces(count - 1)
-                cost_bytes += sum(map(len, pieces))
-                # A run is charged at its end, so that a thread rebuilds it in a single step.
-                if (
-                    self.read_ahead.is_enabled
-                    and count % RUN_STRIPES_MAX
-                    and count < reader.stripe_count
-                ):
-                    yield coder.rebuild_all(pieces, numbers), 0
-                else:
-                    yield coder.rebuild_all(pieces, numbers), cost_bytes
-                    cost_bytes = 0
+            yield from reader.rebuild(numbers)
 
     def _rebuild_with_damaged(self, census: Census, coder: Coder, number: int) -> _Chunks:
         """Rebuilds a fragment with the help of the files that the census does not count.
@@ -384,10 +371,11 @@ class BlobFetcher:
             for writer, buffered, part in zip(writers, buffers, parts, strict=True):
                 buffered.append(part)
                 if is_last or sum(map(len, buffered)) >= CHUNK_SIZE_BYTES:
-                    data = b"".join(buffered)
+                    data = memoryview(uninitialized(sum(map(len, buffered))))
+                    fill(data, buffered)
                     end = len(data) if is_last else len(data) - len(data) % _PAGE_SIZE_BYTES
-                    writer.write(memoryview(data)[:end])
-                    buffered[:] = [data[end:]] if end < len(data) else []
+                    writer.write(data[:end])
+                    buffered[:] = [bytes(data[end:])] if end < len(data) else []
             yield cost_bytes + REQUEST_COST_BYTES
 
 

@@ -23,7 +23,7 @@ from rucket.model.errors import (
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rucket.cluster.fragments.hedge_delay import HedgeDelay
     from rucket.model.names import BlobId
@@ -32,7 +32,10 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.replicas import PendingRead, SlotSource
 
-_RUN_COUNT: Final = 2
+_WINDOW_STRIPES: Final = 2 * RUN_STRIPES_MAX
+_LONG_RUN_DATA_COUNT_MIN: Final = 3
+"""With fewer data fragments, a run of the whole window would exceed the size limit of a read."""
+
 _LOCAL: Final = "(this node)"
 
 
@@ -89,6 +92,9 @@ class FragmentReader:
         self._hedging = hedging
         self._reserved_bytes = 0
         self._runs: deque[_Run] = deque()
+        # The time for which repair holds the GIL depends mostly on the number of requests.
+        has_long_runs = is_sequential and coder.profile.data_count >= _LONG_RUN_DATA_COUNT_MIN
+        self._run_stripes = _WINDOW_STRIPES if has_long_runs else RUN_STRIPES_MAX
         self._next_stripe = 0 if is_sequential else -1
         self.piece_size_bytes = coder.full_piece_size_bytes
         self.stripe_count = -(-fragment_size_bytes // self.piece_size_bytes)
@@ -104,10 +110,8 @@ class FragmentReader:
         runs = self._runs
         while runs and stripe not in runs[0].stripes:
             runs.popleft()
-        if stripe == self._next_stripe and self._may_read_ahead():
-            first = runs[-1].stripes.stop if runs else stripe
-            for start in range(first, self.stripe_count, RUN_STRIPES_MAX)[: _RUN_COUNT - len(runs)]:
-                self._start(range(start, start + RUN_STRIPES_MAX))
+        if stripe == self._next_stripe:
+            self._read_ahead(stripe)
         self._next_stripe = stripe + 1
         # Fragments that are damaged in different stripes of a run can still provide each stripe.
         if not (runs and self._wait(runs[0])):
@@ -119,10 +123,33 @@ class FragmentReader:
         found = runs[0].gathering.found.values()
         return [memoryview(data)[offset : offset + self.piece_size_bytes] for data in found]
 
+    def rebuild(self, numbers: Sequence[int]) -> Iterator[tuple[Sequence[Buffer], int]]:
+        """Yields the next bytes of each given fragment, and the number of bytes that were read.
+
+        The next run is in transit while the caller writes. Raises the same errors as `pieces`.
+        """
+        stripe = 0
+        while stripe < self.stripe_count:
+            self.pieces(stripe)
+            run = self._runs.popleft()
+            sources = [memoryview(each) for each in run.gathering.take().values()]
+            built, read_bytes = self._coder.rebuild_runs(sources, numbers), sum(map(len, sources))
+            self._next_stripe = stripe = run.stripes.stop
+            del run, sources
+            self._read_ahead(stripe)
+            yield built, read_bytes
+
+    def _read_ahead(self, stripe: int) -> None:
+        if self._may_read_ahead():
+            runs, length = self._runs, self._run_stripes
+            starts = range(runs[-1].stripes.stop if runs else stripe, self.stripe_count, length)
+            for start in starts[: _WINDOW_STRIPES // length - len(runs)]:
+                self._start(range(start, start + length))
+
     def _may_read_ahead(self) -> bool:
         if self._budget is None or self._reserved_bytes:
             return True
-        size_bytes = _RUN_COUNT * RUN_STRIPES_MAX * self._coder.stripe_size_bytes
+        size_bytes = _WINDOW_STRIPES * self._coder.stripe_size_bytes
         if self._budget.reserve(size_bytes, READ_AHEAD_SHARE):
             self._reserved_bytes = size_bytes
         return self._reserved_bytes > 0

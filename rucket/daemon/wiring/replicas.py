@@ -66,6 +66,7 @@ from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.container_limits import read_limits
 from rucket.runtime.running_time import RUNNING_TIME, RunningClock
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -106,6 +107,7 @@ if TYPE_CHECKING:
 
 _SPAN_NAME: Final = "answer node"
 _THREAD_COUNT: Final = 8
+_BULK_THREAD_COUNT_MAX: Final = 8
 _SEND_TIMEOUT_S: Final = 30.0
 _IDLE_INTERVAL_S: Final = 1.0
 _RETRY_S: Final = 5.0
@@ -178,6 +180,7 @@ def connect_cluster(
             watch = PeerMonitor(
                 write_report=health.write,
                 write_space=space.write,
+                bulk_thread_count=min(math.ceil(read_limits().cores), _BULK_THREAD_COUNT_MAX),
                 on_failed_peer=ACTIVITY.note,
                 tick=RUNNING_TIME.tick,
             )

@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import ctypes
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+_UNLOCKED_COPY_BYTES_MIN: Final = 256 * 1024
 
 _ZEROED_BYTES_MAX: Final = 64 * 1024
 """Up to this size, zeroing a buffer is no slower than a call through ctypes."""
@@ -44,3 +49,20 @@ def uninitialized(size_bytes: int) -> bytearray:
         return bytearray(size_bytes)
     buffer: bytearray = _new_bytearray(None, size_bytes)
     return buffer
+
+
+def fill(target: memoryview, parts: Iterable[bytes | bytearray | memoryview]) -> None:
+    """Copies parts to the start of `target`. Other threads can run while a large part is copied.
+
+    Raises:
+        ValueError: the parts do not fit.
+    """
+    end = 0
+    for each in parts:
+        part = memoryview(each)
+        place = target[end : end + len(part)]
+        if _UNLOCKED_COPY_BYTES_MIN <= part.nbytes == place.nbytes and not place.readonly:
+            ctypes.memmove(address_of(place), address_of(part), part.nbytes)
+        else:
+            place[:] = part
+        end += len(part)

@@ -1,7 +1,8 @@
 """Opens blob links over TLS.
 
-A single thread per process serves the links that worker threads use. Streamed reads have separate
-links on the main event loop, so their data never changes threads.
+A single thread per process serves the links that worker threads use. The maintenance process has
+further threads for bulk connections. Streamed reads have separate links on the main event loop, so
+their data never changes threads.
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ does no harm.
 
 from __future__ import annotations
 
+import itertools
 import logging
 import math
 import threading
@@ -75,6 +76,8 @@ class PeerMonitor:
         block_while_idle: suspends the checks until the node is active or the event is set.
         on_failed_peer: called after each check that finds a failed peer.
         tick: see `RunningTime.tick`.
+        bulk_thread_count: the number of threads that share the peers' bulk connections. With 0,
+            `loop` serves those connections too.
 
     Attributes:
         loop: serves the blob links.
@@ -90,6 +93,7 @@ class PeerMonitor:
         block_while_idle: Callable[[threading.Event], None] = lambda _: None,
         on_failed_peer: Callable[[], None] = lambda: None,
         tick: Callable[[float], float] = lambda _: 0.0,
+        bulk_thread_count: int = 0,
     ) -> None:
         self._tick = tick
         self._was_delayed = False
@@ -98,6 +102,8 @@ class PeerMonitor:
         self._read_space = read_space
         self._write_space = write_space
         self.loop = LinkLoop()
+        self._bulk_loops = [LinkLoop() for _ in range(bulk_thread_count)]
+        self._bulk_turns = itertools.cycle(self._bulk_loops or [self.loop])
         self.uses_links = False
         self._read_report = read_report
         self._write_report = write_report
@@ -111,6 +117,13 @@ class PeerMonitor:
         self._writing: Future[None] | None = None
         self._thread = threading.Thread(target=self._run, name="peer-watch", daemon=True)
         self._thread.start()
+
+    def next_bulk_loop(self) -> LinkLoop:
+        """Returns the loop for a new peer's bulk connection.
+
+        Receiving and decrypting release the GIL, so several loops can use several cores.
+        """
+        return next(self._bulk_turns)
 
     def add(self, peer: WatchedPeer) -> None:
         """Starts watching a peer."""
@@ -127,7 +140,8 @@ class PeerMonitor:
         self._is_closed.set()
         self._wakeup.set()
         self._thread.join()
-        self.loop.close()
+        for loop in (self.loop, *self._bulk_loops):
+            loop.close()
 
     def _run(self) -> None:
         interval_s = CHECK_S

@@ -187,7 +187,7 @@ class ReplicaClient(BlobPeer):
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
         dialer = TlsDialer if is_tls_only else partial(BulkDialer, trusted_network=trusted_network)
         self._bulk_link = PeerLink(
-            self, dialer(self._watch.loop, client), clock, sibling=self._link
+            self, dialer(self._watch.next_bulk_loop(), client), clock, sibling=self._link
         )
         self._stream_link = PeerLink(self, dialer(MainLoop(), client), clock)
         self._links = self._link, self._bulk_link, self._stream_link

@@ -85,3 +85,34 @@ def test_what_is_no_profile_is_refused(text: str) -> None:
     """With an example."""
     with pytest.raises(ValueError, match=r"such as 8\+4"):
         parse_profile(text)
+
+
+def _fragments(coder: Coder, *stripe_sizes: int) -> list[memoryview]:
+    source = random.Random(1)
+    stripes = [coder._driver.encode(source.randbytes(size)) for size in stripe_sizes]
+    return [memoryview(b"".join(pieces)) for pieces in zip(*stripes, strict=True)]
+
+
+# With one byte missing, the last pieces are as long as full pieces but have other headers.
+@pytest.mark.parametrize("last_bytes", [1, STRIPE_SIZE_BYTES - 1, STRIPE_SIZE_BYTES])
+@pytest.mark.parametrize("profile", [Profile(3, 2), LARGE])
+def test_runs_of_several_fragments_are_rebuilt_exactly(profile: Profile, last_bytes: int) -> None:
+    coder = Coder(profile)
+    fragments = _fragments(coder, STRIPE_SIZE_BYTES, STRIPE_SIZE_BYTES, last_bytes)
+    for seed in range(3):
+        numbers = random.Random(seed).sample(range(len(fragments)), len(fragments))
+        kept, lost = numbers[: profile.data_count], numbers[profile.data_count :]
+
+        built = coder.rebuild_runs([fragments[each] for each in kept], lost)
+
+        assert list(map(bytes, built)) == [bytes(fragments[each]) for each in lost]
+
+
+def test_a_run_with_an_invalid_later_header_is_refused() -> None:
+    coder = Coder(Profile(2, 2))
+    first, second, *_ = _fragments(coder, STRIPE_SIZE_BYTES, STRIPE_SIZE_BYTES)
+    damaged = memoryview(bytearray(second))
+    damaged[coder.full_piece_size_bytes :][:HEADER_SIZE_BYTES] = bytes(HEADER_SIZE_BYTES)
+
+    with pytest.raises(CorruptionError):
+        coder.rebuild_runs([first, damaged], [2])

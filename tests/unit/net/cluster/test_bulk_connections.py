@@ -19,8 +19,12 @@ import uvloop
 from rucket.config.cluster import ClusterSettings
 from rucket.model.errors import DeviceError
 from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
+from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
-from rucket.runtime.system import SystemRandom
+from rucket.net.cluster.link_client import PeerLink
+from rucket.net.cluster.peer_watch import PeerMonitor
+from rucket.net.cluster.replica_client import ReplicaClient
+from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.wire.internode import link_server
 from tests.support.polling import wait_until
@@ -29,8 +33,6 @@ from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceL
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
-
-    from rucket.net.cluster.replica_client import ReplicaClient
 
 MIB = 1024 * 1024
 BLOB_ID = new_file_blob_id(0, SystemRandom())
@@ -178,6 +180,30 @@ def test_a_peer_without_bulk_connections_gets_an_ordinary_link(
         assert not _uses_bulk(client)
         assert relay.count(DATA[1000:1032]) == 0
     assert "node one" not in caplog.text
+
+
+def test_the_bulk_connections_of_several_peers_share_a_fixed_number_of_threads(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.own.store_replicas([(BLOB_ID, DATA)])
+    node.start()
+    threads, outcome = set(), PeerLink._outcome
+
+    def observed(*arguments: object) -> object:
+        threads.add(threading.current_thread())
+        return outcome(*arguments)
+
+    monkeypatch.setattr(PeerLink, "_outcome", observed)
+    with closing(PeerMonitor(bulk_thread_count=2)) as watch:
+        watch.uses_links = True
+        for name in "abc":
+            http = HttpClient(
+                f"https://{HOST}:{node.port}", WAIT_S_MAX, node.tls[1], "", SystemClock()
+            )
+            with closing(ReplicaClient(name, http, SystemClock(), watch)) as client:
+                assert client.read(BLOB_ID, 0, MIB) == DATA[:MIB]
+
+    assert [thread.is_alive() for thread in threads] == [False, False]
 
 
 def _is_tls(stream: bytes) -> bool:

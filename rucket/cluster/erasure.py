@@ -142,6 +142,7 @@ class Coder:
         self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
         self._parse_header = lru_cache(maxsize=128)(self._parse_new_header)
+        self._headers = lru_cache(maxsize=1)(self._encode_headers)
 
     @cached_property
     def _direct(self) -> CauchyCode | None:
@@ -155,10 +156,13 @@ class Coder:
         code.compute(dict(enumerate(pieces[:count])), dict(enumerate(parity, count)))
         return code if parity == pieces[count:] else None
 
-    @cached_property
+    @property
     def _full_headers(self) -> list[bytes]:
         """A header has no checksum of its data, so all full stripes have the same headers."""
-        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(STRIPE_SIZE_BYTES))]
+        return self._headers(STRIPE_SIZE_BYTES)  # Simulators scale this size down.
+
+    def _encode_headers(self, stripe_size_bytes: int) -> list[bytes]:
+        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(stripe_size_bytes))]
 
     @property
     def stripe_size_bytes(self) -> int:

@@ -116,3 +116,11 @@ def test_a_run_with_an_invalid_later_header_is_refused() -> None:
 
     with pytest.raises(CorruptionError):
         coder.rebuild_runs([first, damaged], [2])
+
+
+def test_a_coder_keeps_no_headers_from_a_simulation(monkeypatch: pytest.MonkeyPatch) -> None:
+    coder = Coder(LARGE)
+    for size_bytes in (2048, STRIPE_SIZE_BYTES):
+        monkeypatch.setattr("rucket.cluster.erasure.STRIPE_SIZE_BYTES", size_bytes)
+
+        assert coder.parse_header(coder.encode(bytes(size_bytes))[0]) == (0, size_bytes)

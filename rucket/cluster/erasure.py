@@ -142,6 +142,7 @@ class Coder:
         self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
         self._parse_header = lru_cache(maxsize=128)(self._parse_new_header)
+        self._headers = lru_cache(maxsize=1)(self._encode_headers)
 
     @cached_property
     def _direct(self) -> CauchyCode | None:
@@ -155,10 +156,13 @@ class Coder:
         code.compute(dict(enumerate(pieces[:count])), dict(enumerate(parity, count)))
         return code if parity == pieces[count:] else None
 
-    @cached_property
+    @property
     def _full_headers(self) -> list[bytes]:
         """A header has no checksum of its data, so all full stripes have the same headers."""
-        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(STRIPE_SIZE_BYTES))]
+        return self._headers(STRIPE_SIZE_BYTES)  # Simulators scale this size down.
+
+    def _encode_headers(self, stripe_size_bytes: int) -> list[bytes]:
+        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(stripe_size_bytes))]
 
     @property
     def stripe_size_bytes(self) -> int:
@@ -274,6 +278,36 @@ class Coder:
         except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
         return piece
+
+    def rebuild_runs(self, runs: Sequence[memoryview], numbers: Sequence[int]) -> Sequence[Buffer]:
+        """Like `rebuild`, but for consecutive pieces of several fragments.
+
+        The code works byte by byte, so one call covers all full stripes together with their
+        headers. The computed headers are meaningless, and are then overwritten.
+        """
+        step, size_bytes = self.full_piece_size_bytes, len(runs[0])
+        offsets = range(0, size_bytes, step)
+        if self._direct is None or not (sources := self._full_runs(runs)):
+            stripes = [[run[offset : offset + step] for run in runs] for offset in offsets]
+            return [b"".join(self.rebuild(each, number) for each in stripes) for number in numbers]
+        built = {number: memoryview(uninitialized(size_bytes)) for number in numbers}
+        self._direct.compute(sources, built)
+        for number, run in built.items():
+            for offset in offsets:
+                run[offset : offset + HEADER_SIZE_BYTES] = self._full_headers[number]
+        return [built[number] for number in numbers]
+
+    def _full_runs(self, runs: Sequence[memoryview]) -> dict[int, memoryview] | None:
+        """Returns the runs by fragment number, if they are exactly enough runs of full stripes."""
+        step, size_bytes = self.full_piece_size_bytes, len(runs[0])
+        if size_bytes % step or not self._full_bodies([run[:step] for run in runs]):
+            return None
+        for run in runs:
+            headers = {bytes(run[at : at + HEADER_SIZE_BYTES]) for at in range(0, size_bytes, step)}
+            if len(run) != size_bytes or len(headers) > 1:
+                return None
+        by_number = {self.parse_header(run).number: run for run in runs}
+        return {number: by_number[number] for number in sorted(by_number)}
 
     def _full_bodies(self, pieces: Sequence[Buffer]) -> dict[int, memoryview] | None:
         """Returns the data of the pieces, if they are exactly enough pieces of a full stripe."""

@@ -288,6 +288,8 @@ class SqliteIndexReader(IndexReader):
         if self._resident is None and can_detect_cold_pages(self._path):
             vfs = _ResidentVfs()
             self._resident = SqliteIndexReader(self._path, is_read_only=True, vfs=vfs)
+            # The last connection to close would try to lock the file, which is open read-only.
+            self._resident._connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)  # noqa: SLF001
             vfs.may_wait = False
         return self._resident
 

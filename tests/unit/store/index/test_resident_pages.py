@@ -87,6 +87,21 @@ def test_closing_the_reader_keeps_the_locks_of_other_connections(reader, path, m
     assert b"BlockingIOError" in done.stderr
 
 
+def test_the_second_connection_may_be_the_last_to_close(index, reader, monkeypatch):
+    """The garbage collector closes the connections in any order."""
+    cache = PageCache(monkeypatch)
+    resident, unraisable = reader.without_waiting(), []
+    monkeypatch.setattr(sys, "unraisablehook", unraisable.append)
+    index._connection.close()
+    monkeypatch.setattr(index, "close", lambda: None)
+    reader._connection.close()
+    cache.is_cold = lambda: True
+
+    resident.close()
+
+    assert not unraisable
+
+
 def test_a_partial_page_is_not_used(reader, monkeypatch):
     PageCache(monkeypatch)
     resident = reader.without_waiting()

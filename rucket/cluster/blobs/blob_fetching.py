@@ -18,7 +18,7 @@ from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.placement import group_of
 from rucket.cluster.slots import node_of, slot_name, slots_on
 from rucket.model.encoding.raw_buffers import fill, uninitialized
-from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
+from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError, StorageFullError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
@@ -48,6 +48,7 @@ _TIMEOUT_S: Final = 1.0
 _READS_IN_FLIGHT: Final = 2
 _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
+_DISK_ERRORS: Final = (DeviceError, StorageFullError)
 
 _Chunks: TypeAlias = "Generator[tuple[Sequence[Buffer], int], None, None]"
 """The next chunk of each file, and the number of bytes that were fetched but not yet charged."""
@@ -242,13 +243,15 @@ class BlobFetcher:
     ) -> Generator[int, None, list[BlobId]]:
         """Rebuilds several fragments from one read of the blob. Returns the stored files.
 
+        If a disk fails or fills up, the caller builds the remaining files with `build_fragment`.
+
         Args:
             numbers: The fragment for each file. If disks are scarce, the first files get them.
             may_store: See `build_fragment`.
         """
         writers: dict[BlobId, BlobWriter] = {}
         stored: list[BlobId] = []
-        with ExitStack() as stack:
+        with suppress(*_DISK_ERRORS), ExitStack() as stack:
             stack.callback(self._written_bytes.pop, census.blob_id, None)
             for file_id in numbers:
                 with suppress(NoFreeDiskError):
@@ -259,7 +262,7 @@ class BlobFetcher:
             stack.callback(chunks.close)
             if writers and (yield from self._write(census, chunks, list(writers.values()))):
                 for file_id, writer in writers.items():
-                    with suppress(NoFreeDiskError):
+                    with suppress(*_DISK_ERRORS):
                         if self._finish(census, writer, may_store):
                             stored.append(file_id)
         return stored

@@ -14,7 +14,7 @@ from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.placement import Policy
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs, scrub_blobs
-from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
+from rucket.model.errors import DeviceError, NoFreeDiskError, OverloadedError, WriteQuorumError
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.model.jobs.scrub_cursor import ScrubCursor
 from rucket.ports.index import Table
@@ -22,6 +22,7 @@ from rucket.ports.replicas import DiskUsage
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.file_blobs import FileBlobWriter
 from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.support.polling import wait_until
 from tests.unit.cluster.keeping import Keeping
@@ -324,6 +325,27 @@ def test_slots_are_rebuilt_separately_after_their_common_read_has_failed(store, 
     store.keepers[2].run()
 
     assert {file_id: read(own, file_id) for file_id in lost} == lost
+
+
+@pytest.mark.parametrize("method", ["write", "finish"])
+def test_a_disk_that_fails_during_repair_does_not_hold_up_other_slots(store, monkeypatch, method):
+    own, repairer = store.nodes[2].own, store.keepers[2].repairer
+    _, lost = _lose_slots(store, monkeypatch, lambda _: None)
+    failing, _ = lost.popitem()
+    original = getattr(FileBlobWriter, method)
+
+    def fail_one(writer, *arguments):
+        if writer.blob_id == failing:
+            raise DeviceError("input/output error")
+        return original(writer, *arguments)
+
+    monkeypatch.setattr(FileBlobWriter, method, fail_one)
+
+    store.keepers[2].run()
+
+    assert {file_id: read(own, file_id) for file_id, _ in own.list_files(None, 9)} == lost
+    assert repairer.repaired_bytes == sum(map(len, lost.values()))
+    assert not own._slots._claims
 
 
 def test_a_returning_disk_frees_the_disk_that_stood_in_for_it(store):

@@ -45,7 +45,7 @@ def test_the_canary_watches_each_direction_until_it_is_removed(project, mode):
     config = parse_config(file.read_bytes(), "the stack")
     eu = config.regions[0]
     assert _selected_config(project) == config
-    assert "is up to date" in project.run("up").all
+    assert "is already up" in project.run("up").all
     assert "canary running" in project.run("status").out
     for saved in project.state.rglob(".pulumi/**/*.json"):
         assert eu.secret_key not in saved.read_text()

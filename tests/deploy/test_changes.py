@@ -62,6 +62,7 @@ def test_a_local_node_fills_drains_and_erases_its_devices(project: Project) -> N
 
 
 @pytest.mark.long
+@pytest.mark.timeout(600)
 def test_a_node_with_parity_can_only_grow_and_is_erased_from_all_disks(project: Project) -> None:
     eu = region("eu", buckets=_BUCKETS)
     eu["settings"]["storage"] = {"assume_separate_disks": True}

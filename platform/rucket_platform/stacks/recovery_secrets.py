@@ -21,7 +21,7 @@ from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.substrates.node_files import digest, write_private
-from rucket_platform.substrates.site_files import master_key_settings
+from rucket_platform.substrates.site_files import MasterKey, master_key_settings
 from rucket_platform.topology.backups import BACKUP
 from rucket_platform.topology.encryption import ENCRYPTION
 
@@ -41,7 +41,7 @@ def collect_secrets(
 ) -> dict[str, Any]:
     """Return the document that `rucketctl rehearse` reads."""
     states = [(entry["type"], plaintext(entry.get("outputs") or {})) for entry in resources]
-    keys = {}
+    keys: dict[str, list[MasterKey]] = {}
     for kind, state in states:
         if kind == MasterKeysKind.token:  # A program can have several deployments.
             keys |= dict.fromkeys((one["name"] for one in state["layouts"]), deployed_keys(state))

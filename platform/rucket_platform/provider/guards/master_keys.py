@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
 from rucket_platform.invocation import command
+from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.sites import Site, all_sites
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
@@ -115,8 +116,19 @@ class MasterKeysKind:
         return {**inputs, "keys": keys, "stored": len(reachable) == len(found)}
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Remove the copies at the sites where no node was ever installed."""
+        """Remove the copies at the sites where no node was ever installed.
+
+        Raises:
+            ResourceRefused: The field was removed, and the state may have the only copy of a key.
+        """
         del resource_id
+        on_nodes = {key["master_key"] for key in _known({}, _read_all(_sites(state)))}
+        if any(key["master_key"] not in on_nodes for key in state["keys"]) and not is_destroying():
+            raise ResourceRefused(
+                "No reachable node has a copy of the generated master keys, so the keys stay in "
+                "the stack's state. Backups may need them. Add `encryption: {key_version: "
+                f"{state['key_version']}}}` again, or remove the stack with `{command('down')}`."
+            )
         for site in _sites(state):
             with suppress(SubstrateError):
                 found = site.inspect()

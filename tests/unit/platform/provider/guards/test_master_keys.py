@@ -153,3 +153,11 @@ def test_a_deletion_keeps_the_copies_of_installed_nodes(tmp_path):
     KIND.delete("", state)
 
     assert list(tmp_path.glob("*/master-keys.json")) == [tmp_path / "b/master-keys.json"]
+
+
+def test_the_state_keeps_the_keys_if_the_field_is_removed_after_all_nodes_were_lost(tmp_path):
+    state = up({}, declared(tmp_path / "eu"))
+    shutil.rmtree(tmp_path / "eu")
+
+    with pytest.raises(ResourceRefused, match="the keys stay in the stack's state"):
+        KIND.delete("", state)

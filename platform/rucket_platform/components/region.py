@@ -280,7 +280,7 @@ class Region(pulumi.ComponentResource):
         """Create the buckets, users and IAM resources, and return their outputs."""
         region = self._args.region
         after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
-        pauses = pause_for_restore(self._args, after_nodes)
+        pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
         if not region.has_contents:
             return {}
         provider = RegionProvider(

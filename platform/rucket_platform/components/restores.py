@@ -15,8 +15,9 @@ from rucket_platform.provider.guards.restore_pause import (
 from rucket_platform.topology.backups import BACKUP
 
 if TYPE_CHECKING:
-    from rucket_platform.components.region import RegionArgs
-    from rucket_platform.topology import Topology
+    from pathlib import Path
+
+    from rucket_platform.topology import Region, Topology
 
 
 def check_restore(topology: Topology) -> None:
@@ -35,14 +36,15 @@ def check_restore(topology: Topology) -> None:
         )
 
 
-def pause_for_restore(args: RegionArgs, opts: pulumi.ResourceOptions) -> list[pulumi.Resource]:
+def pause_for_restore(
+    region: Region, directory: Path, image: str | None, opts: pulumi.ResourceOptions
+) -> list[pulumi.Resource]:
     """Return the resources for which the region's contents must wait."""
-    region = args.region
     if region.name != restoring_region():
         return []
     words = ["rucket", "restore", str(region.settings.get(BACKUP, {}).get("target", "SOURCE"))]
     # On hosts and in containers, the command finds the settings itself.
-    if args.image is None and region.nodes[0].host is None:
-        words += ["-c", str(args.directory / region.nodes[0].name / "rucket.toml")]
+    if image is None and region.nodes[0].host is None:
+        words += ["-c", str(directory / region.nodes[0].name / "rucket.toml")]
     inputs = {"region": region.name, "restore_command": shlex.join(words)}
     return [pulumi.CustomResource(RestorePauseKind.token, f"{region.name}-restore", inputs, opts)]

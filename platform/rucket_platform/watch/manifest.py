@@ -16,7 +16,7 @@ import secrets
 import threading
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 
@@ -79,6 +79,7 @@ class _Document(msgspec.Struct):
     location: str
     instance: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]+\Z")]
     entries: list[Entry]
+    format_version: Literal[1] = 1
 
 
 class Manifest:

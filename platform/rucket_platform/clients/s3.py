@@ -140,13 +140,15 @@ class Buckets:
 
     def has_versions(self, bucket: str, prefix: str = "") -> bool:
         """Return whether the bucket contains any version or delete marker under `prefix`."""
+        pages = pages_of(
+            self._client, "list_object_versions", Bucket=bucket, Prefix=prefix, MaxKeys=1
+        )
         try:
-            page = self._client.list_object_versions(Bucket=bucket, Prefix=prefix, MaxKeys=1)
+            return any(page.get("Versions") or page.get("DeleteMarkers") for page in pages)
         except ClientError as error:
             raise self._refused(bucket, error) from error
         except BotoCoreError as error:
             raise self._unreachable(error) from error
-        return bool(page.get("Versions") or page.get("DeleteMarkers"))
 
     def erase_prefix(self, bucket: str, prefix: str) -> None:
         """Permanently delete all versions under a prefix."""
@@ -161,7 +163,7 @@ class Buckets:
     def accepts_key(self, bucket: str) -> bool:
         """Return whether a request for the bucket is authenticated, even if it is then denied."""
         try:
-            self._client.list_object_versions(Bucket=bucket, MaxKeys=1)
+            next(pages_of(self._client, "list_object_versions", Bucket=bucket, MaxKeys=1))
         except ClientError as error:
             code = error.response.get("Error", {}).get("Code")
             return code not in ("InvalidAccessKeyId", "SignatureDoesNotMatch")

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import itertools
 import re
+from types import SimpleNamespace
 
 import pytest
 
+from rucket_platform.clients import s3
 from rucket_platform.clients.emptying import empty_bucket
 from rucket_platform.clients.listings import IncompleteListingError, keys_of, pages_of
 from tests.support.paths import REPOSITORY
@@ -64,6 +66,12 @@ def test_uploads_after_an_empty_page_are_aborted() -> None:
     (_, listing), (_, abort) = client.requests[-2:]
     assert (listing["KeyMarker"], listing["UploadIdMarker"]) == ("a b", "1")
     assert abort == {"Bucket": "one", "Key": "c d", "UploadId": "2"}
+
+
+def test_a_bucket_is_not_empty_if_versions_follow_an_empty_page(monkeypatch) -> None:
+    pages = [{"IsTruncated": True, "NextKeyMarker": "a"}, {"Versions": [{"Key": "b"}]}]
+    monkeypatch.setattr(s3, "s3_client", lambda *_, **__: _Client(pages))
+    assert s3.Buckets(SimpleNamespace(endpoint="", s3_region="")).has_versions("one")
 
 
 def test_no_code_reads_a_listing_without_the_checks() -> None:

@@ -69,7 +69,7 @@ def test_a_backup_leaves_the_space(settings, tmp_path):
 
         def dump(free_bytes):
             host = replace(SYSTEM_HOST, open_disk=lambda: SmallDisk(free_bytes))
-            return _dump_index(host, settings, str(tmp_path), has_backups=False)
+            return _dump_index(host, settings, str(tmp_path), predecessor=None)
 
         with pytest.raises(StorageFullError, match="temporary copy of the index"):
             dump(35 * MIB)

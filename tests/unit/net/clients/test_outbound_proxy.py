@@ -169,9 +169,9 @@ def test_login_uses_the_proxy_in_the_environment(proxy, tmp_path, monkeypatch):
 @pytest.mark.parametrize("anchor", ["root.pem", "intermediate.pem"])
 @pytest.mark.parametrize("flags", [0, ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN])
 def test_a_private_ca_works_with_the_defaults_of_every_python(tmp_path, monkeypatch, anchor, flags):
-    def create_with_flags(cafile):
+    def create_with_flags(cafile, cadata):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.load_verify_locations(cafile)
+        context.load_verify_locations(cafile, cadata=cadata)
         context.verify_flags |= flags
         return context
 

@@ -21,6 +21,7 @@ _REMOVING = frozenset({"remove", "delete", "unlink", "rmtree", "rmdir", "remove_
 _ALLOWED = {
     "store/backups/removal.py:remove_from_target": "the function that checks every removal",
     "store/backups/directory_target.py:remove": "implements the port",
+    "store/backups/read_only_target.py:__init__": "refuses every removal",
     "wire/s3_client/backup_target.py:remove": "implements the port",
     "wire/s3_client/backup_lock.py:_release": "deletes only the lock and the claim",
     "backup/node_backup.py:copy_blob": "replaces a copy that cannot be opened",

@@ -5,6 +5,7 @@ Whoever renames one of them sees here which pages tell of it.
 
 from __future__ import annotations
 
+import posixpath
 import re
 import subprocess
 import tomllib
@@ -101,6 +102,25 @@ def test_pages_that_the_source_names_exist() -> None:
         for page in re.findall(r"(?<![\w./])docs/[\w/-]+\.md", text)
         if page not in _PAGES
     ] == []
+
+
+def _moved_to(page: str) -> str | None:
+    """Returns the page to which a stub redirects, or None if the page is not a stub."""
+    stub = re.match(r"This page has moved to \[.*?\]\(([^)#]+)", _PAGES.get(page, ""))
+    return posixpath.normpath(posixpath.join(posixpath.dirname(page), stub[1])) if stub else None
+
+
+def test_links_in_released_messages_and_alerts_still_resolve() -> None:
+    """A moved page needs a stub, and a renamed heading needs an `<a id>` with its old anchor."""
+    broken = []
+    for link in (_ROOT / "tests/released_links.txt").read_text().split():
+        page, _, anchor = link.partition("#")
+        while target := _moved_to(page):
+            page = target
+        if page not in _PAGES or (anchor and anchor not in anchors(_PAGES[page])):
+            broken.append(link)
+
+    assert not broken, "\n".join(broken)
 
 
 def test_commands_that_pages_name_exist() -> None:

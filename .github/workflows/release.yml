@@ -1,5 +1,5 @@
 # A tag builds, signs and publishes a release. A manual run does everything except signing and publishing.
-# See "Making a release" in CONTRIBUTING.md.
+# See docs/internals/releasing.md.
 name: Release
 
 on:

@@ -116,6 +116,7 @@ nav:
       - reference/object-extensions.md
       - reference/s3-compatibility.md
       - reference/s3-rules.md
+      - reference/verify-checks.md
       - reference/consistency.md
       - reference/promises.md
       - reference/region-guarantees.md
@@ -134,6 +135,7 @@ nav:
       - internals/object-import.md
       - internals/on_disk_format.md
       - internals/testing.md
+      - internals/releasing.md
       - internals/decisions/README.md
       - Project:
           - CHANGELOG.md

@@ -49,42 +49,30 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
 
 nav:
-  - Getting started:
-      - Overview: README.md
-      - getting-started/tutorial.md
-      - getting-started/install.md
-      - getting-started/concepts.md
-      - getting-started/clients.md
-      - getting-started/moving-from-minio.md
-  - Guides:
-      - Deploy:
+  - Overview: README.md
+  - Operator's manual:
+      - Getting started:
+          - getting-started/tutorial.md
+          - getting-started/install.md
+          - getting-started/concepts.md
+          - getting-started/clients.md
+          - getting-started/moving-from-minio.md
+          - guides/import-sources.md
+      - Plan and deploy:
+          - guides/layouts.md
           - guides/deploy.md
           - guides/production.md
-          - guides/stack-changes.md
           - guides/deploy-hosts.md
           - guides/deploy-kubernetes.md
           - guides/deploy-aws.md
+          - guides/proxies.md
+      - Disks, nodes and regions:
+          - guides/devices.md
+          - guides/one-machine.md
           - guides/cluster.md
           - guides/database.md
           - guides/regions.md
-          - guides/clocks.md
-          - guides/sizing.md
-          - guides/overload.md
-          - guides/layouts.md
-          - guides/one-machine.md
-          - guides/devices.md
-          - guides/proxies.md
-          - guides/import-sources.md
-      - Verify and test:
-          - guides/verify.md
-          - guides/canary.md
-          - guides/load-tests.md
-          - guides/conformance.md
-          - guides/s3-model.md
-          - guides/protections.md
-          - guides/chaos.md
-          - guides/testing-with-rucket.md
-      - Use:
+      - Buckets and users:
           - guides/buckets.md
           - guides/permissions.md
           - guides/single-sign-on.md
@@ -99,52 +87,71 @@ nav:
           - guides/backup.md
           - guides/upgrades.md
           - guides/jobs.md
+      - Recover:
           - guides/troubleshooting.md
+          - guides/overload.md
+          - guides/clocks.md
           - guides/disaster-recovery.md
+  - Test kits:
+      - Test a store:
+          - guides/verify.md
+          - guides/canary.md
+          - guides/load-tests.md
+          - guides/conformance.md
+          - guides/chaos.md
+      - Test a program:
+          - guides/testing-with-rucket.md
+          - reference/test-fixtures.md
   - Reference:
-      - reference/cli.md
-      - reference/rucketctl.md
-      - reference/settings.md
-      - reference/stack-file.md
-      - reference/python-api.md
-      - reference/test-fixtures.md
-      - reference/metrics.md
-      - reference/alerts.md
-      - reference/log-messages.md
-      - reference/admin-api.md
-      - reference/s3-operations.md
-      - reference/object-extensions.md
-      - reference/s3-compatibility.md
-      - reference/s3-rules.md
-      - reference/verify-checks.md
-      - reference/consistency.md
-      - reference/promises.md
-      - reference/region-guarantees.md
-      - reference/authorization.md
-      - guides/iam.md
-      - reference/storage.md
-      - reference/minio.md
-      - reference/mc.md
-      - reference/performance.md
+      - Commands and settings:
+          - reference/cli.md
+          - reference/rucketctl.md
+          - reference/settings.md
+          - reference/stack-file.md
+          - reference/python-api.md
+          - reference/admin-api.md
+      - Monitoring:
+          - reference/alerts.md
+          - reference/log-messages.md
+          - reference/metrics.md
+      - S3 and IAM:
+          - reference/s3-operations.md
+          - reference/object-extensions.md
+          - reference/authorization.md
+          - reference/s3-compatibility.md
+          - reference/minio.md
+          - reference/verify-checks.md
+          - reference/s3-rules.md
+      - Guarantees and limits:
+          - reference/consistency.md
+          - reference/region-guarantees.md
+          - reference/promises.md
+          - reference/storage.md
+          - reference/performance.md
   - Internals:
-      - internals/architecture.md
-      - internals/consensus-and-erasure-coding.md
-      - internals/regions.md
-      - internals/background-jobs.md
-      - internals/invariants.md
-      - internals/object-import.md
-      - internals/on_disk_format.md
-      - internals/testing.md
-      - internals/releasing.md
-      - internals/decisions/README.md
+      - Design:
+          - internals/architecture.md
+          - internals/consensus-and-erasure-coding.md
+          - internals/regions.md
+          - internals/background-jobs.md
+          - internals/object-import.md
+          - internals/invariants.md
+          - internals/on_disk_format.md
+          - internals/decisions/README.md
+      - Development:
+          - CONTRIBUTING.md
+          - internals/testing.md
+          - internals/releasing.md
       - Project:
           - CHANGELOG.md
-          - CONTRIBUTING.md
           - SECURITY.md
           - GOVERNANCE.md
           - CODE_OF_CONDUCT.md
 
+# Except for the decisions, these pages only redirect.
 not_in_nav: |
   /internals/decisions/0*.md
   /operations/
   /*.md
+  /guides/protections.md
+  /guides/s3-model.md

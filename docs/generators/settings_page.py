@@ -248,6 +248,33 @@ Most servers need only these ten settings:
 
 A [cluster](#cluster) and [replication between regions](#geo) each need three more settings.
 """
+_COMMON_HEAD: Final = """\
+## Common settings
+
+These settings cover a typical production deployment. All others are [advanced](#advanced-settings).
+"""
+_ADVANCED_HEAD: Final = """\
+## Advanced settings
+
+These settings tune limits and enable optional features. Keep their defaults unless a guide or an
+alert recommends a change.
+"""
+_COMMON: Final = {
+    "server": "bind region profile workers domains public_url tls_cert tls_key admin_networks "
+    "proxy_networks",
+    "storage": "data_dir finish_upgrades",
+    "storage.devices": "*",
+    "storage.encryption": "enabled key_file",
+    "machine": "disks",
+    "auth": "access_key secret_key",
+    "console": "*",
+    "metrics": "*",
+    "logging": "*",
+    "cluster": "node_id peers bind secret discover expect_nodes location placement",
+    "geo": "regions bind secret",
+    "backup": "target interval_s keep url access_key secret_key region",
+}
+"""The names of the common settings in each section, or `*` for the whole section."""
 
 _UNITS: Final = {
     "_bytes_per_s": "bytes per second",
@@ -263,7 +290,12 @@ _SIZES: Final = [(1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"), (1024, "K
 
 def page() -> str:
     """The page as it should be."""
-    return "\n".join([_HEAD, *_sections(Settings, "")])
+    lines = [_HEAD]
+    for head, advanced in ((_COMMON_HEAD, False), (_ADVANCED_HEAD, True)):
+        lines.append(head)
+        for header, model in _models(Settings, ""):
+            lines += _section(header, model, advanced=advanced)
+    return "\n".join(lines)
 
 
 def environment_of(text: str) -> dict[str, str]:
@@ -294,27 +326,40 @@ def _variables(values: dict[str, Any], above: str) -> Iterator[tuple[str, str]]:
             )
 
 
-def _sections(model: type[BaseModel], above: str) -> Iterator[str]:
-    """A section for each table of the configuration, those within it behind it."""
-    fields = {name: field for name, field in model.model_fields.items() if not _table(field)}
-    if above:
-        example = EXAMPLES.get(above, "")
-        is_list = example.startswith("[[")
-        yield f"## `{'[[' if is_list else '['}{above}{']]' if is_list else ']'}`\n"
-        yield "| Setting | Value | Default | Description |\n|---|---|---|---|"
-        descriptions = _descriptions(model)
-        for name, field in fields.items():
-            cells = (f"`{name}`", _kind(name, field), _default(name, field), descriptions[name])
-            yield f"| {' | '.join(cells)} |"
-        if example:
-            yield f"\n```toml\n{example}```\n```sh"
-            for variable, value in environment_of(example).items():
-                yield f"{variable}={shlex.quote(value)}"
-            yield "```"
-        yield ""
+def _models(model: type[BaseModel], above: str) -> Iterator[tuple[str, type[BaseModel]]]:
+    """Yields the TOML header and the model of each section, followed by its subsections."""
     for name, field in model.model_fields.items():
         if table := _table(field):
-            yield from _sections(table, f"{above}.{name}".removeprefix("."))
+            section = above + name
+            is_list = get_origin(field.annotation) is tuple
+            yield f"[[{section}]]" if is_list else f"[{section}]", table
+            yield from _models(table, f"{section}.")
+
+
+def _section(header: str, model: type[BaseModel], *, advanced: bool) -> Iterator[str]:
+    """Yields the lines for either the common or the advanced settings of a section."""
+    section = header.strip("[]")
+    fields = {name: field for name, field in model.model_fields.items() if not _table(field)}
+    listed = _COMMON.get(section, "")
+    common = fields if listed == "*" else {name: fields[name] for name in listed.split()}
+    others = {name: field for name, field in fields.items() if name not in common}
+    if not (shown := others if advanced else common):
+        return
+    is_continuation = advanced and bool(common)
+    yield f"### `{header}`{', advanced' if is_continuation else ''}\n"
+    yield "| Setting | Value | Default | Description |\n|---|---|---|---|"
+    descriptions = _descriptions(model)
+    for name, field in shown.items():
+        cells = (f"`{name}`", _kind(name, field), _default(name, field), descriptions[name])
+        yield f"| {' | '.join(cells)} |"
+    if others and not advanced:
+        yield f"\nThis section also has [advanced settings](#{section.replace('.', '')}-advanced)."
+    if not is_continuation and (example := EXAMPLES.get(section)):
+        yield f"\n```toml\n{example}```\n```sh"
+        for variable, value in environment_of(example).items():
+            yield f"{variable}={shlex.quote(value)}"
+        yield "```"
+    yield ""
 
 
 def _table(field: FieldInfo) -> type[BaseModel] | None:

@@ -99,7 +99,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "PATCH /_admin/v1/account/users/{name}",
             (
                 "Disables or enables an IAM user, and returns its `arn` and `disabled`. See "
-                "[Disable a user](../guides/iam.md#disable-a-user) for the other "
+                "[Disable a user](authorization.md#disable-a-user) for the other "
                 "permissions that it needs."
             ),
             UserStatus,

@@ -13,6 +13,7 @@ import typer
 from botocore.session import get_session
 from typer.core import TyperGroup
 
+from docs.generators import jobs_page
 from docs.generators.admin_requests import SECTIONS
 from docs.generators.s3_support import NEVER_CONFIGURED, NOT_OFFERED
 from rucket.cli.main import app
@@ -70,7 +71,7 @@ _SUPPORTED_WHEN_CONFIGURED: Final = {
 _IAM_HEAD: Final = """
 ## IAM and STS
 
-Rucket serves these actions at the S3 endpoint. The [IAM reference](../guides/iam.md) has their
+Rucket serves these actions at the S3 endpoint. The [IAM reference](authorization.md) has their
 quotas, condition keys and errors.
 
 """
@@ -241,6 +242,7 @@ def _rules_page() -> str:
 def pages() -> dict[Path, str]:
     """The text of each generated page."""
     return {
+        _DOCS / "jobs.md": _NOTICE + jobs_page.page(),
         _DOCS / "cli.md": _NOTICE + _cli_page(),
         _DOCS / "s3-operations.md": _NOTICE + _s3_page(),
         _DOCS / "admin-api.md": _NOTICE + _admin_page(),

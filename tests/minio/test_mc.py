@@ -10,7 +10,7 @@ import pytest
 from tests.minio.programs import Mc
 from tests.support.server import ALICE, ROOT, RucketProcess
 
-_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "mc.md"
+_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "minio.md"
 _POLICY = {
     "Version": "2012-10-17",
     "Statement": [

@@ -53,7 +53,7 @@ _WARNING: Final = Severity.WARNING
 _CLOCK_DEVIATION_S_MAX: Final = 0.5
 
 _HELD: Final = "rucket_job_held_seconds"
-_ROUTINE_HOLDS: Final = (
+ROUTINE_HOLDS: Final = (
     HoldReason.BACKUP_RUNNING,
     HoldReason.READS_OPEN,
     HoldReason.IMPORT_UNFINISHED,
@@ -230,8 +230,8 @@ RULES: Final = (
         either(
             above(_HELD, 0, reason=(HoldReason.PAUSED,)),
             # A leader election interrupts most jobs for a few seconds.
-            above(_HELD, 15, reason=tuple(it for it in HoldReason if it not in _ROUTINE_HOLDS)),
-            above(_HELD, 24 * _HOUR, reason=_ROUTINE_HOLDS),
+            above(_HELD, 15, reason=tuple(it for it in HoldReason if it not in ROUTINE_HOLDS)),
+            above(_HELD, 24 * _HOUR, reason=ROUTINE_HOLDS),
         ),
         "Job {job} on node {here} is leaving work undone ({reason})",
         "The job has been in this state for {duration}. Run `{command}`.",

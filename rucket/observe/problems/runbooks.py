@@ -84,18 +84,23 @@ RUNBOOKS: Final = {
         "NODE` allows it.",
     ),
     "RucketProcessMissing": _runbook(
-        "troubleshooting.md#a-process-keeps-exiting",
-        "Read the node's log. Whenever a process exits, the supervisor logs the exit and "
-        "restarts the process.",
-        "Check that the data directory has free space and accepts writes, and check `dmesg` for "
-        "out-of-memory kills.",
-        "Fix the cause. If the process still does not start, restart the server.",
+        "troubleshooting.md#the-server-doesnt-start",
+        "Search the node's log for `a process ended`. The field `how` has the exit code or the "
+        "signal.",
+        "If the signal is `SIGKILL`, check `dmesg` for out-of-memory kills. Add memory, or lower "
+        "`server.workers`.",
+        "Otherwise, fix the error in the preceding log lines. Check that the data directory has "
+        "free space and accepts writes.",
+        "If the process still does not start, restart the server.",
     ),
     "RucketInternalErrors": _runbook(
-        "troubleshooting.md#internal-errors",
-        "Search the node's log for `failed, request id`.",
-        "If the log names a damaged object, upload the object again or restore it from a backup.",
-        "If the log shows a traceback, report it as a bug.",
+        "disaster-recovery.md#recovering-a-damaged-object",
+        "Search the node's log for `failed, request id`. The ID matches the client's "
+        "`x-amz-request-id` header.",
+        "If a blob is corrupt or missing, check its device. Upload the object again or restore it "
+        "from a backup.",
+        "If the error names a master key, add that key to the settings and restart the node.",
+        "Report any other traceback as a bug, and include Rucket's version.",
     ),
     "RucketRequestsShed": _runbook(
         "overload.md#load-shedding",
@@ -207,10 +212,12 @@ RUNBOOKS: Final = {
         "nodes.",
     ),
     "RucketCheckpointsFail": _runbook(
-        "troubleshooting.md#checkpoints-fail",
+        "devices.md#when-a-disk-is-full",
         "Run `rucket admin job list` to see why the `checkpoints` job failed.",
-        "Free some space in the data directory. A full disk is the usual cause.",
-        "Run `rucket admin job start checkpoints` to retry immediately.",
+        "Fix the cause. Usually, the data directory lacks the space for another copy of the index. "
+        "The write-ahead log keeps growing meanwhile, but do not delete its segments.",
+        "Run `rucket admin job start checkpoints` to retry immediately. The alert ends an hour "
+        "after the last failure.",
     ),
     "RucketDatabaseUnavailable": _runbook(
         "database.md#when-the-database-fails",
@@ -245,10 +252,13 @@ RUNBOOKS: Final = {
         "If the node is waiting for other nodes, start those nodes.",
     ),
     "RucketNodeBehind": _runbook(
-        "troubleshooting.md#a-node-falls-behind",
-        "Run `rucket cluster list-nodes` twice to see whether the node is catching up.",
-        "If it is not, its disk or network is too slow. Compare "
-        "`rucket_wal_fsync_duration_seconds` across the nodes.",
+        "monitoring.md#slow-disks-and-nodes",
+        "Run `rucket cluster list-nodes` twice on the leader. If `behind` falls, the node is "
+        "catching up and needs no action.",
+        "Otherwise, compare `rucket_wal_fsync_duration_seconds` across the nodes, and check the "
+        "node's free space and network.",
+        "Until the node has caught up, stop another node only if `rucket cluster ok-to-stop NODE` "
+        "allows it.",
     ),
     "RucketNodeSlow": _runbook(
         "monitoring.md#slow-disks-and-nodes",
@@ -257,16 +267,19 @@ RUNBOOKS: Final = {
         "Until the cause is fixed, send clients to the other nodes.",
     ),
     "RucketNodeClockWrong": _runbook(
-        "troubleshooting.md#a-nodes-clock-is-wrong",
+        "clocks.md#when-a-clock-jumps-forward",
+        "Run `rucket cluster status`. The `clock` column shows the offset of each node.",
         "Run `timedatectl` or `chronyc tracking` on the node.",
-        "Fix NTP. The node cannot become the leader until its clock is correct.",
+        "Fix NTP. The node needs no restart, but cannot become the leader until its clock is "
+        "correct.",
     ),
     "RucketConnectionsRefused": _runbook(
-        "troubleshooting.md#cluster-connections-are-refused",
+        "cluster.md#creating-a-cluster",
         "Search the node's log for `refused a cluster connection`. The message shows the remote "
-        "address.",
+        "address and the reason.",
         "If the address belongs to another node, give both nodes the same `cluster.secret`, "
-        "`cluster.peer_keys` and `cluster.peers`.",
+        "`cluster.peer_keys` and `cluster.peers`. Correct the node that differs from the majority, "
+        "because a node cannot open its data with another secret.",
         "Otherwise, restrict the cluster ports with a firewall.",
     ),
     "RucketReplicasMissing": _runbook(

@@ -34,7 +34,7 @@ from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.s3.protocol.sample_request import REQUEST
 from tests.unit.wire.user_below import PLACES, user_below
 
-_PAGE = REPOSITORY / "docs" / "guides" / "iam.md"
+_PAGE = REPOSITORY / "docs" / "reference" / "authorization.md"
 _ALICE_ACCOUNT = derived_account_id(ALICE.canonical_id)
 _BOB_ACCOUNT = derived_account_id(BOB.canonical_id)
 _TAGS = "<Tag><Key>team</Key><Value>{}</Value></Tag>"

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 MIB = 1 << 20
 EXHAUSTED = "\nrucket_cluster_redundancy_exhausted 1"
 TIMERS = QUICK_REBALANCING | {
-    "rucket.cluster.blobs.replica_repair.IN_FLIGHT_GRACE_MS": 1000,
+    "rucket.cluster.blobs.repair_log_tail.IN_FLIGHT_GRACE_MS": 1000,
     "rucket.daemon.telemetry.monitor.INTERVAL_S": 1.0,
     "rucket.daemon.telemetry.tolerance_watch.INTERVAL_S": 1.0,
 }

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.blobs.census import required_count
 from rucket.cluster.members import holders_of
+from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.store.blobs.blob_ids import BlobKind
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 
@@ -57,7 +58,19 @@ class WantedBlob:
 
 
 class MissingBlobs(dict["BlobId", WantedBlob]):
-    """The blobs that are known to be missing, in the order in which they were found."""
+    """The blobs that are known to be missing, in the order in which they were found.
+
+    Attributes:
+        damaged: The local files that exist but must be replaced.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.damaged: set[BlobId] = set()
+
+    def is_damaged(self, blob_id: BlobId) -> bool:
+        """Returns whether any local file of a blob must be replaced."""
+        return bool(self.damaged) and not self.damaged.isdisjoint(slot_ids(blob_id))
 
     def unsurveyed(self) -> list[list[WantedBlob]]:
         """Returns the blobs that have had no census, in runs for which one census is enough.

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.blobs.coded_blobs import is_fragment_run
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
-from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.repair_ports import RepairPorts
+from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.fragments.sibling_disks import (

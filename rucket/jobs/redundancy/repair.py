@@ -41,8 +41,15 @@ STEP_S: Final = 0.5
 class Repairer(Protocol):
     """See `rucket.cluster.blobs.replica_repair.ReplicaRepairer`."""
 
-    queue: WorkQueue
-    repaired_bytes: int
+    @property
+    def queue(self) -> WorkQueue:
+        """The work that the current pass is waiting for."""
+        ...
+
+    @property
+    def repaired_bytes(self) -> int:
+        """The total size of the replicas and fragments that repair has stored."""
+        ...
 
     @property
     def is_repairing(self) -> bool:

@@ -9,6 +9,8 @@ from rucket.cluster import members
 from rucket.cluster.blobs import (
     group_census,
     group_references,
+    repair_log_tail,
+    repair_transfers,
     replica_repair,
     surplus_removal,
     surplus_replicas,
@@ -41,12 +43,14 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
     limits = [
         *TRANSFER_LIMITS,
         (open_fragments, "OPEN_S_MAX", 2.0),
-        (replica_repair, "IN_FLIGHT_GRACE_MS", 1000),
+        (repair_log_tail, "IN_FLIGHT_GRACE_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
-        (replica_repair, "BLOCKED_RETRY_S", 2.0),
+        (repair_transfers, "RETRY_S", 2.0),
+        (repair_transfers, "BLOCKED_RETRY_S", 2.0),
         (disk_reporter, "RECOVERY_DELAY_S", 2.0),
         (replica_repair, "BLOBS_PER_CENSUS", 8),
+        (repair_transfers, "BLOBS_PER_CENSUS", 8),
         (passes, "BYTES_PER_STEP", 32 * 1024),
         (work_queue, "BYTES_PER_STEP", 1),  # Transfers interleave, and faults strike in between.
         (repair, "STEP_S", 0.05),

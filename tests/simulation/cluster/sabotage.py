@@ -8,10 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.cluster import gc_watermark
-from rucket.cluster.blobs import census, replica_repair, write_quorum
+from rucket.cluster.blobs import census, replica_repair, slot_building, write_quorum
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
-from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.blobs.slot_building import SlotBuilder
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
@@ -155,7 +155,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "placement-change",
         OverwrittenError,
         [
-            (replica_repair, "fragments_to_build", _build_by_position),
+            (slot_building, "fragments_to_build", _build_by_position),
             (SurplusRemoval, "remove_duplicate", lambda *_: True),
             (file_blobs, "_sync_if_intact", lambda *_: False),
         ],
@@ -166,7 +166,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "duplicate fragments are not detected": PlantedBug(
         "duplicate-fragments",
         NotRepairedError,
-        [(ReplicaRepairer, "_needs_census", lambda *_: False)],
+        [(SlotBuilder, "needs_census", lambda *_: False)],
     ),
     "re-encoding does not wait for the new fragments": PlantedBug(
         "returning-node",
@@ -229,7 +229,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         ],
     ),
     "missing fragments are not rebuilt": PlantedBug(
-        "dead-device", NotRepairedError, [(ReplicaRepairer, "_build_fragment", lambda *_: iter(()))]
+        "dead-device", NotRepairedError, [(SlotBuilder, "_build_fragment", lambda *_: iter(()))]
     ),
     "a dead node is never marked out": PlantedBug(
         "returning-node", NotRepairedError, [(DownNodeTracker, "next_change", lambda *_: None)]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
+from rucket.cluster.blobs.repair_ports import RepairPorts
+from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import LogPositionLostError

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.blobs import repair_estimate, replica_repair
+from rucket.cluster.blobs import repair_census, repair_estimate, repair_transfers, replica_repair
 from rucket.cluster.blobs.blob_fetching import BlobFetcher
 from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.coded_blobs import FragmentReader
@@ -35,6 +35,7 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(passes, "BYTES_PER_STEP", 1)
     monkeypatch.setattr(work_queue, "BYTES_PER_STEP", 1)
     monkeypatch.setattr(replica_repair, "BLOBS_PER_CENSUS", 4)
+    monkeypatch.setattr(repair_transfers, "BLOBS_PER_CENSUS", 4)
     redundancy = Redundancy(level=DurabilityLevel.DURABLE, fragments_from_bytes=1)
     with running_cluster(tmp_path, 6, redundancy) as cluster:
         yield Keeping(cluster, tmp_path)
@@ -299,7 +300,7 @@ def test_repair_asks_no_node_about_an_object_that_was_deleted_within_the_grace_p
         asked.extend(blob_ids)
         return take_census(local, members, blob_ids, *rest)
 
-    monkeypatch.setattr(replica_repair, "take_census", record)
+    monkeypatch.setattr(repair_census, "take_census", record)
     node.run()
 
     assert asked == []

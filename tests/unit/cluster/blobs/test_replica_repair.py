@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.cluster.blobs import replica_repair
+from rucket.cluster.blobs.repair_log_tail import CURSOR_NAME
+from rucket.cluster.blobs.repair_transfers import LOST_AFTER_S
 from rucket.cluster.blobs.replica_readers import LocalBlobs
-from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S, CURSOR_NAME, LOST_AFTER_S
+from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import ClusterNode
 from rucket.net.cluster.replica_client import ReplicaClient

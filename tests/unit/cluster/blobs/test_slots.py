@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from rucket.cluster.blobs import blob_holds, replica_repair
+from rucket.cluster.blobs import blob_holds, repair_census, repair_transfers, replica_repair
 from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.repair_backlog import locate_blobs
@@ -232,15 +232,15 @@ def test_repair_waits_for_a_disk_and_then_fills_it(store):
 def test_repair_asks_less_and_less_often_about_a_blob_without_a_disk(store, monkeypatch):
     store.put()
     store.unmount(1, 2)
-    keeper, take, times = store.keepers[1], replica_repair.take_census, set()
+    keeper, take, times = store.keepers[1], repair_census.take_census, set()
 
     def record(*arguments):
         times.add(keeper.clock.now_ms)
         return take(*arguments)
 
-    monkeypatch.setattr(replica_repair, "take_census", record)
+    monkeypatch.setattr(repair_census, "take_census", record)
     for _ in range(20):
-        keeper.run(replica_repair.BLOCKED_RETRY_S)
+        keeper.run(repair_transfers.BLOCKED_RETRY_S)
 
     assert 2 <= len(times) <= 6
     assert keeper.repairer.holds() == [blob_holds.NO_FREE_DISK]

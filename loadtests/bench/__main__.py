@@ -15,6 +15,8 @@ from loadtests.bench.clients.endpoints import require_loopback
 from loadtests.bench.clients.store import Store
 from loadtests.bench.gates import cpu_gate
 from loadtests.bench.gates.calibration import measure_calibration_s
+from loadtests.bench.hardware.cpu_groups import prefix_for
+from loadtests.bench.hardware.memory_groups import memory_group
 from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.limits.client_limits import find_client_limits, profile_client
 from loadtests.bench.limits.machine_limits import limits_table, measure_limits
@@ -26,6 +28,7 @@ from loadtests.bench.runner import StoreUnderTest, run_rounds
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import Rucket
+from loadtests.bench.units import MIB
 from loadtests.bench.workloads.random_reads import RandomReads
 from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Text, Verdict
@@ -105,6 +108,10 @@ def _open_stores(
         if program is not None
     ]
     for each in (*own, *peers):
+        if options.memory_mib:
+            group = stack.enter_context(memory_group(options.memory_mib * MIB, each.endpoint.name))
+            for server in each.servers:
+                server.command = [*prefix_for(group), *server.command]
         processes[each.endpoint.name] = stack.enter_context(each).processes
     stores: list[StoreUnderTest] = []
     servers = {}

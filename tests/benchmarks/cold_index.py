@@ -11,15 +11,13 @@ import statistics
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import replace
 from itertools import count
-from pathlib import Path
 
 import apsw
 
-from loadtests.bench.clients.endpoints import EndpointError
-from loadtests.bench.hardware.cpu_groups import ROOT
+from loadtests.bench.hardware.memory_groups import memory_group
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.units import MIB
@@ -59,25 +57,6 @@ class SlowFile(apsw.VFSFile):
         if disk_read_count() != before:
             time.sleep(self.latency_s)
         return data
-
-
-@contextmanager
-def memory_group(limit_bytes):
-    """Yields the directory of a new cgroup with a memory limit."""
-    parent, limit_name = ROOT, "memory.max"
-    for line in Path("/proc/self/cgroup").read_text().splitlines():
-        if ":memory:" in line:
-            parent, limit_name = ROOT / "memory" / line.partition(":/")[2], "memory.limit_in_bytes"
-    group = parent / f"rucket-bench-{os.getpid()}"
-    try:
-        group.mkdir()
-    except OSError as error:
-        raise EndpointError(f"cannot create a cgroup: {error}. Run as root") from error
-    try:
-        (group / limit_name).write_text(str(limit_bytes))
-        yield group
-    finally:
-        group.rmdir()
 
 
 async def create(folder, objects):

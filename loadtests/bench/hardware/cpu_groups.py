@@ -44,7 +44,7 @@ class CpuGroup:
     @property
     def command_prefix(self) -> tuple[str, ...]:
         """A command prefix that runs a command and its children in this cgroup."""
-        return "sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self._directory / "cgroup.procs")
+        return prefix_for(self._directory)
 
     def limit(self, cores: float | None, period_us: int = PERIOD_US) -> None:
         """Limit the cgroup's total CPU use to `cores`. None removes the limit."""
@@ -58,13 +58,22 @@ class CpuGroup:
 
     def remove(self) -> None:
         """Wait for the cgroup's processes to exit, then delete the cgroup."""
-        processes = self._directory / "cgroup.procs"
-        if not poll(lambda: not processes.read_text(), timeout_s=EMPTY_TIMEOUT_S):
-            raise WaitTimeout(
-                f"cannot delete the cgroup {self._directory}, because its processes did not exit "
-                f"within {EMPTY_TIMEOUT_S:g} s"
-            )
-        self._directory.rmdir()
+        remove_group(self._directory)
+
+
+def prefix_for(group: Path) -> tuple[str, ...]:
+    """Return a command prefix that runs a command and its children in a cgroup."""
+    return "sh", "-c", 'echo $$ > "$0" && exec "$@"', str(group / "cgroup.procs")
+
+
+def remove_group(group: Path) -> None:
+    """Wait for a cgroup's processes to exit, then delete the cgroup."""
+    if not poll(lambda: not (group / "cgroup.procs").read_text(), timeout_s=EMPTY_TIMEOUT_S):
+        raise WaitTimeout(
+            f"cannot delete the cgroup {group}, because its processes did not exit "
+            f"within {EMPTY_TIMEOUT_S:g} s"
+        )
+    group.rmdir()
 
 
 @contextmanager

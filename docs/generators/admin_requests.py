@@ -287,7 +287,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "DELETE /_admin/v1/devices/{number}",
-            "Forgets a [dead device](../guides/disaster-recovery.md#replacing-a-dead-device).",
+            "Forgets a [dead device](../guides/devices.md#forgetting-a-dead-device).",
             None,
         ),
         (

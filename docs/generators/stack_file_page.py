@@ -46,7 +46,7 @@ _CHANGES = """\
 ## What each change does
 
 An *in place* change restarts no node. A *rolling* change
-[restarts one node at a time](../guides/stack-changes.md#rolling-restarts). A *refused* change fails
+[restarts one node at a time](../guides/deploy.md#rolling-restarts). A *refused* change fails
 before anything is modified.
 """
 _TYPES = {"object": "mapping", "array": "list"}

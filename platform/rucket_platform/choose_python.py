@@ -2,7 +2,7 @@
 
 Distribution packages and the official Python images are built with profile-guided optimization. By
 default, pyenv skips this optimization, so its builds need about 20% more CPU time per request (see
-docs/guides/sizing.md). This script runs before the virtual environment exists, so it uses only
+docs/guides/layouts.md). This script runs before the virtual environment exists, so it uses only
 the standard library.
 """
 

@@ -27,7 +27,7 @@ REPLAY_S_MAX: Final = 1.0
 """Limit on the estimated replay time.
 
 An actual startup may take several times longer, because the page cache is cold and other data must
-be read too. See docs/guides/sizing.md.
+be read too. See docs/guides/layouts.md.
 """
 
 CHECK_INTERVAL_S: Final = 0.25

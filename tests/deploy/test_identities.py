@@ -10,7 +10,7 @@ from tests.support.sign_on_page import blocks
 
 
 def test_identities_are_created_repaired_edited_and_removed(project):
-    (text,) = blocks("yaml", "deploy.md")["Identities in a stack"]
+    (text,) = blocks("yaml", "../reference/stacks.md")["Identities in a stack"]
     topology = yaml.safe_load(text)["config"]["rucket:topology"] | {"data": "delete"}
     (region,) = topology["regions"]
     region["nodes"][0] |= dict(zip(("port", "metrics_port"), free_ports(2), strict=True))

@@ -23,7 +23,7 @@ def program(project):
     progress = Progress(Console(stderr=True))
     ensure_yaml_host(ensure_tools(progress), progress)
     (project.infra / f"Pulumi.{STACK}.yaml").write_text("config: {}\n")
-    (page,) = (REPOSITORY / "docs").rglob("deploy.md")
+    (page,) = (REPOSITORY / "docs").rglob("stacks.md")
     return yaml.safe_load(re.search(r"```yaml\n(name:.*?)```", page.read_text(), re.DOTALL)[1])
 
 

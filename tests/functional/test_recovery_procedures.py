@@ -227,7 +227,7 @@ def test_a_dead_device_is_forgotten_and_replaced(tmp_path):
         _store_cat(server)
     shutil.rmtree(second["path"])
 
-    with server, Procedure("disaster-recovery.md#replacing-a-dead-device", disks) as procedure:
+    with server, Procedure("devices.md#forgetting-a-dead-device", disks) as procedure:
         procedure.run("rucket admin device list", server)
         procedure.run("rucket admin device forget", server, exit_code=1)
         procedure.run("rucket admin device forget", server)

@@ -13,7 +13,10 @@ from tests.support.paths import REPOSITORY
 from tests.support.transcripts import steps_of
 
 _TESTS: Final = REPOSITORY / "tests"
-_PAGES: Final = sorted((REPOSITORY / "docs" / "guides").glob("deploy*.md"))
+_PAGES: Final = [
+    *sorted((REPOSITORY / "docs" / "guides").glob("deploy*.md")),
+    REPOSITORY / "docs" / "reference" / "stacks.md",
+]
 _COMMAND: Final = re.compile(
     r"(?:[A-Z_]+=\S+ )*"
     r"(?:apt|aws|docker|eval|helm|journalctl|kubectl|make|podman|pulumi|python|rucket|rucketctl|ssh|sudo"

@@ -342,7 +342,7 @@ RUNBOOKS: Final = {
         "job is not paused in either region.",
     ),
     "RucketRootKeysDiffer": _runbook(
-        "stack-changes.md#rotating-the-root-key",
+        "production.md#rotating-the-root-key",
         "If you are rotating the root key, finish the rotation on every node of every region.",
         "For a stack, declare the same `credentials` for every region, and run `rucketctl up`.",
         "Otherwise, give every node the same `auth.access_key` and `auth.secret_key`, and restart "
@@ -492,19 +492,19 @@ DATABASE_RUNBOOKS: Final = {
 
 MACHINE_RUNBOOKS: Final = {
     "RucketDeviceFailed": _runbook(
-        "one-machine.md#replacing-a-disk",
+        "devices.md#replacing-a-disk",
         "Check `dmesg` and the disk's SMART status.",
         "If the disk is healthy but unmounted, mount it. The server uses it again within seconds.",
         "Otherwise, mount an empty disk at the same path. The server fills it by itself.",
         "Keep the old disk until `rucket admin status` reports `healthy`.",
     ),
     "RucketDeviceFull": _runbook(
-        "one-machine.md#adding-disks",
+        "devices.md#growing-a-machine-with-parity",
         *_DEVICE_NEARLY_FULL[:-1],
         "To add capacity, add disks to the machine. Writes resume automatically.",
     ),
     "RucketDevicesUnprotected": _runbook(
-        "one-machine.md#replacing-a-working-disk",
+        "devices.md#replacing-a-working-disk",
         "Mount a separate, empty disk, and let it replace this directory.",
         "Until then, the failure of a single disk can stop the store or destroy data.",
     ),

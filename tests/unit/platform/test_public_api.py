@@ -74,7 +74,7 @@ def test_the_example_declares_the_same_two_replicating_regions_as_a_stack_file()
 
 
 def test_the_manual_shows_the_example():
-    assert EXAMPLE.read_text() in (REPOSITORY / "docs/guides/deploy.md").read_text()
+    assert EXAMPLE.read_text() in (REPOSITORY / "docs/reference/stacks.md").read_text()
 
 
 def test_every_published_name_can_be_imported():

@@ -13,6 +13,7 @@ hooks:
 
 validation:
   anchors: warn
+  omitted_files: warn
   absolute_links: warn
   unrecognized_links: warn
 
@@ -108,16 +109,20 @@ nav:
           - reference/rucketctl.md
           - reference/settings.md
           - reference/stack-file.md
+          - reference/stacks.md
           - reference/python-api.md
           - reference/admin-api.md
       - Monitoring:
           - reference/alerts.md
           - reference/log-messages.md
           - reference/metrics.md
+          - reference/jobs.md
       - S3 and IAM:
           - reference/s3-operations.md
+          - reference/buckets.md
           - reference/object-extensions.md
           - reference/authorization.md
+          - reference/events.md
           - reference/s3-compatibility.md
           - reference/minio.md
           - reference/verify-checks.md
@@ -127,10 +132,13 @@ nav:
           - reference/region-guarantees.md
           - reference/promises.md
           - reference/storage.md
+          - reference/networking.md
+          - reference/database.md
           - reference/performance.md
   - Internals:
       - Design:
           - internals/architecture.md
+          - internals/glossary.md
           - internals/consensus-and-erasure-coding.md
           - internals/regions.md
           - internals/background-jobs.md
@@ -153,5 +161,9 @@ not_in_nav: |
   /internals/decisions/0*.md
   /operations/
   /*.md
+  /guides/iam.md
   /guides/protections.md
   /guides/s3-model.md
+  /guides/sizing.md
+  /guides/stack-changes.md
+  /reference/mc.md

@@ -93,15 +93,19 @@ def test_files_that_pages_name_exist() -> None:
 
 
 def test_pages_that_the_source_names_exist() -> None:
-    """In comments, messages and the settings of tools."""
+    """Comments, messages and the settings of tools name current pages and headings, not stubs."""
     sources = _tracked("*.py", "*.toml", "*.yaml", "Makefile", "*.mk", ".ci/run", "*Dockerfile")
 
     assert [
-        (source, page)
+        (source, page, anchor)
         for source, text in sources.items()
-        for page in re.findall(r"(?<![\w./])docs/[\w/-]+\.md", text)
-        if page not in _PAGES
+        for page, anchor in re.findall(r"(?<![\w./])(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)
+        if not _exists(page, anchor) or _moved_to(page)
     ] == []
+
+
+def _exists(page: str, anchor: str) -> bool:
+    return page in _PAGES and (not anchor or anchor in anchors(_PAGES[page]))
 
 
 def _moved_to(page: str) -> str | None:
@@ -117,7 +121,7 @@ def test_links_in_released_messages_and_alerts_still_resolve() -> None:
         page, _, anchor = link.partition("#")
         while target := _moved_to(page):
             page = target
-        if page not in _PAGES or (anchor and anchor not in anchors(_PAGES[page])):
+        if not _exists(page, anchor):
             broken.append(link)
 
     assert not broken, "\n".join(broken)

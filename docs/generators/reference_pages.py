@@ -109,7 +109,7 @@ _RULES_HEAD: Final = f"""\
 # Rules of the model of S3
 
 `rucketctl verify` and `rucketctl conformance explore` check these rules of the
-[model of S3](../guides/s3-model.md). The name of a difference starts with the name of its rule.
+[model of S3](verify-checks.md#the-model-of-s3). A difference is named after its rule.
 
 | Evidence | Meaning |
 |---|---|

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.device_metrics import DeviceState
-from rucket.store.blobs.node_blobs import replica_space_bytes
-from rucket.store.space_budget import Purpose, SpaceBudget
+from rucket.store.space_budget import Purpose, SpaceBudget, replica_space_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

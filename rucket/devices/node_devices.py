@@ -35,6 +35,7 @@ from rucket.ports.devices import DeviceView
 from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
 from rucket.runtime.system import SystemRandom
+from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX, packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
 from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -52,7 +53,7 @@ from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDev
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts

@@ -23,12 +23,18 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import StorageFullError
+from rucket.model.messages.node_space import advertised_bytes
 
 if TYPE_CHECKING:
     from rucket.ports.disk import Disk
 
 RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
 WORKING_BYTES_MIN: Final = 4 * 1024 * 1024
+
+REPLICA_HEADROOM_BYTES: Final = 32 * 1024 * 1024
+"""The free space that must remain after storing a replica, because deletions need space in the WAL
+and the index.
+"""
 
 _SMALL_DISK_RESERVE_BYTES: Final = 16 * 1024 * 1024
 
@@ -126,6 +132,22 @@ class SpaceBudget:
         """
         affordable_bytes = log_bytes + self.available_bytes(Purpose.BACKGROUND)
         return max(self.capacity_bytes // 32, min(self.capacity_bytes // 4, affordable_bytes))
+
+
+def leaves_replica_headroom(free_bytes: int, size_bytes: int) -> bool:
+    """Returns whether a replica fits on a device whose budget allows `Purpose.DATA`."""
+    return free_bytes >= size_bytes + REPLICA_HEADROOM_BYTES
+
+
+def replica_space_bytes(free_bytes: int, capacity_bytes: int) -> int:
+    """Returns the free space that a device advertises to peers.
+
+    Half a reserve is held back for the replicas that peers send before they learn that the device
+    is full.
+    """
+    budget = SpaceBudget(free_bytes, capacity_bytes)
+    space_bytes = min(budget.available_bytes(Purpose.DATA), free_bytes - REPLICA_HEADROOM_BYTES)
+    return advertised_bytes(space_bytes - budget.reserve_bytes // 2)
 
 
 def reserved_space_error(path: str) -> StorageFullError:

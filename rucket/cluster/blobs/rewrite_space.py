@@ -15,8 +15,7 @@ from rucket.cluster.fullness import peer_budgets
 from rucket.cluster.rewrite_plan import describe_shortage, plan_rewrite, spread_by_use
 from rucket.ports.blobs import RESERVE_DEVICE
 from rucket.ports.machine import DiskStatus
-from rucket.store.blobs.node_blobs import replica_space_bytes
-from rucket.store.space_budget import Purpose, SpaceBudget
+from rucket.store.space_budget import Purpose, SpaceBudget, replica_space_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

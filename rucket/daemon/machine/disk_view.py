@@ -8,7 +8,8 @@ from rucket.config.parity import paths_on_shared_disks
 from rucket.daemon.machine.disk_set import RETIRED_REASON
 from rucket.disk.physical_disks import is_container_layer
 from rucket.ports.machine import DiskStatus, MachineDisk, MachineView
-from rucket.store.blobs.node_blobs import PART_SIZE_BYTES, replica_space_bytes
+from rucket.store.blobs.device_space import PART_SIZE_BYTES
+from rucket.store.space_budget import replica_space_bytes
 
 if TYPE_CHECKING:
     from pathlib import Path

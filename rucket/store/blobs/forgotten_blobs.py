@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NoReturn
 from typing_extensions import override
 
 from rucket.model.errors import DeviceForgottenError, DeviceUnavailableError
+from rucket.store.blobs.blob_device import AdoptingBlobs
 from rucket.store.blobs.blob_ids import blob_origin
-from rucket.store.blobs.node_blobs import AdoptingBlobs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence

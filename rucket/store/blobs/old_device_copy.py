@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader
-    from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+    from rucket.store.blobs.blob_device import BlobDevice
+    from rucket.store.blobs.node_blobs import NodeBlobs
 
 _IDS_PER_PAGE: Final = 500
 _OPEN_COST_BYTES: Final = 4096

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class SlotDevices(Protocol):
-    """The devices of a node (`rucket.store.blobs.node_blobs.NodeBlobs`)."""
+    """The devices of a node (`rucket.store.blobs.blob_locator.BlobLocator`)."""
 
     def ranked_devices(self, blob_id: BlobId) -> Sequence[int]:
         """Returns the numbers of all devices in the same order for all slots. Does not block."""

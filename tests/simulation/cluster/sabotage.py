@@ -27,9 +27,9 @@ from rucket.service.gc_watermark import StallDetector
 from rucket.service.s3 import objects
 from rucket.state.commands import PutObject
 from rucket.store.blobs import file_blobs
+from rucket.store.blobs.blob_locator import BlobLocator
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.mirrors import open_mirrors
-from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.store.blobs.slot_disks import SlotDisks
 from rucket.store.checkpoints.metadata_space import MetadataSpace
@@ -115,8 +115,8 @@ def _stored_unless_not_found(own: Any, blob_id: Any) -> int | None:
     return census.stored_fragment_number(own, blob_id)
 
 
-def _only_own_or_first_device(self: NodeBlobs, blob_id: Any) -> Iterator[int]:
-    return iter(dict.fromkeys((self._origin_device(blob_id), 0)))
+def _only_own_or_first_device(self: BlobLocator, blob_id: Any) -> Iterator[int]:
+    return iter(dict.fromkeys((self.origin_device(blob_id), 0)))
 
 
 async def _delete_everywhere(gateway: Any, blob_ids: Sequence[Any]) -> int:
@@ -200,7 +200,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "copies on a dead device are not rebuilt": PlantedBug(
         "dead-first-device",
         NotRepairedError,
-        [(NodeBlobs, "_write_order", _only_own_or_first_device)],
+        [(BlobLocator, "write_order", _only_own_or_first_device)],
     ),
     "one dead node ends zone tolerance": PlantedBug(
         "dead-node-in-zones",

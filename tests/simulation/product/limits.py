@@ -24,7 +24,7 @@ _LIMITS = {
     "rucket.store.reserve.CHECK_INTERVAL_S": 2.0,
     "rucket.store.space_budget.RESERVE_BYTES_MAX": 256 * 1024,
     "rucket.store.space_budget.WORKING_BYTES_MIN": 64 * 1024,
-    "rucket.store.blobs.node_blobs.REPLICA_HEADROOM_BYTES": 8192,
+    "rucket.store.space_budget.REPLICA_HEADROOM_BYTES": 8192,
 }
 
 

@@ -24,10 +24,11 @@ from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.upload_memory import UploadMemory
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_flags import DeviceFlags
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.wire.internode.link_server import LinkService

@@ -16,7 +16,7 @@ from rucket.model.messages.node_space import AMPLE_BYTES, advertised_bytes
 from rucket.net.cluster import replica_client
 from rucket.ports.cluster import NodeReport
 from rucket.runtime.system import SystemClock
-from rucket.store.blobs import node_blobs
+from rucket.store.blobs import device_space
 from rucket.store.blobs.blob_ids import coding_of
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write
@@ -32,7 +32,7 @@ def full(monkeypatch):
     monkeypatch.setattr(
         OsDisk, "free_bytes", lambda _, path: 0 if names & set(path.split("/")) else 1 << 40
     )
-    monkeypatch.setattr(node_blobs, "FREE_BYTES_AGE_S_MAX", 0.0)
+    monkeypatch.setattr(device_space, "FREE_BYTES_AGE_S_MAX", 0.0)
     monkeypatch.setattr(replica_client, "HEARTBEAT_S", 0.0)
     return names
 

@@ -40,7 +40,7 @@ def keeping(tmp_path, monkeypatch):
         keeping = Keeping(cluster, tmp_path)
         for node in cluster.nodes:
             node.index = keeping.log.index
-            node.own._devices[0].blobs.pack_replicas(_REPLICAS)
+            node.own._table.devices[0].blobs.pack_replicas(_REPLICAS)
             keeping.log.committed(ChangeClusterNode(keeping.log.new_id(), node.name, node.name))
         for blob_id in _IDS:
             keeping.put(blob_id.hex(), blob_id, 10)

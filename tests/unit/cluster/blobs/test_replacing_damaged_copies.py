@@ -30,7 +30,7 @@ class Holder(Keeping):
 
     def __init__(self, cluster, root):
         self.directory, self.unrecoverable = root / "quarantine", []
-        device = cluster.nodes[-1].own._devices[0].blobs
+        device = cluster.nodes[-1].own._table.devices[0].blobs
         quarantines = {0: FileQuarantine(OsDisk(), device, str(self.directory))}
         self.quarantine = NodeQuarantine(lambda _: 0, quarantines)
         self.world = ScrubWorld(is_member=True)

@@ -85,7 +85,7 @@ class Store:
         """Removes a disk for good, as a restart does after `rucket admin device forget`."""
         self.unmount(node_number, disk_number)
         node = self.nodes[node_number]
-        devices = [each for each in node.own._devices.values() if each.number != disk_number]
+        devices = [each for each in node.own._table.devices.values() if each.number != disk_number]
         ports = OsDisk(), node.marks, SystemRandom(), SystemClock()
         NodeBlobs.__init__(node.own, devices, *ports, has_replicas=True)
 
@@ -96,7 +96,7 @@ class Store:
             for path in list(node.disks[disk_number].rglob("b3" + "?" * 30)):
                 path.unlink()
         node.marks.clear_all()
-        node.own._free_bytes.clear()
+        node.own._space._free_bytes.clear()
         node.own.lost_devices()
 
 
@@ -309,7 +309,7 @@ def test_repair_reads_a_blob_once_for_all_slots_of_its_node(store, monkeypatch, 
     assert stripes == [0, 1]
     assert store.file_counts(blob_id)[2][:disk_count] == [1] * disk_count
     assert all(read(own, file_id) == lost[file_id] for file_id, _ in own.list_files(None, 9))
-    assert not own._slots._claims
+    assert not own._locator.slots._claims
 
 
 def test_slots_are_rebuilt_separately_after_their_common_read_has_failed(store, monkeypatch):
@@ -345,7 +345,7 @@ def test_a_disk_that_fails_during_repair_does_not_hold_up_other_slots(store, mon
 
     assert {file_id: read(own, file_id) for file_id, _ in own.list_files(None, 9)} == lost
     assert repairer.repaired_bytes == sum(map(len, lost.values()))
-    assert not own._slots._claims
+    assert not own._locator.slots._claims
 
 
 def test_a_returning_disk_frees_the_disk_that_stood_in_for_it(store):

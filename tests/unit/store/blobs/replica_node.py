@@ -10,12 +10,13 @@ from rucket.devices.node_devices import open_device
 from rucket.disk.os_disk import OsDisk
 from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
 from rucket.store.blobs.device_flags import DeviceFlags
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirrored_blobs import locate
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.segment_format import record_size_bytes
 
 if TYPE_CHECKING:

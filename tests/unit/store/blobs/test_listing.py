@@ -12,6 +12,7 @@ from rucket.devices.node_devices import open_device
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import (
     PackedOrigin,
     new_coded_blob_id,
@@ -19,7 +20,7 @@ from rucket.store.blobs.blob_ids import (
     packed_blob_id,
 )
 from rucket.store.blobs.device_flags import DeviceFlags
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.segment_writer import SEGMENT_SIZE_BYTES_DEFAULT
 
 if TYPE_CHECKING:

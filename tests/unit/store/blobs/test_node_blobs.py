@@ -12,11 +12,13 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError, DeviceUnavailableError, StorageFullError
 from rucket.runtime.system import SystemRandom
+from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.node_blobs import REPLICA_HEADROOM_BYTES, BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import NodeBlobs
+from rucket.store.space_budget import REPLICA_HEADROOM_BYTES
 from tests.simulator.breakable_disk import BreakableDisk, Fault
 from tests.unit.fakes import FakeClock, FakeRandom
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.cluster.log.replicated_log import NEXT_STATES
+from rucket.cluster.log.node_state import NEXT_STATES
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:

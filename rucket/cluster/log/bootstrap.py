@@ -14,12 +14,36 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.cluster.consensus.raft_log import SnapshotMetadata
 from rucket.cluster.log.links import node_of
+from rucket.cluster.log.voters import target_voter_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from rucket.cluster.consensus.messages import Handshake
+
+
+def initial_metadata(
+    name: str, handshakes: Sequence[Handshake], node_count: int, last: int
+) -> tuple[SnapshotMetadata | None, str]:
+    """Returns the start of the Raft log with which a node joins or bootstraps a cluster.
+
+    Args:
+        last: The sequence number of the node's last command.
+
+    Returns:
+        The metadata, or None if the node must wait, and the message of `choose_bootstrap_node`.
+    """
+    members = next((each.members for each in handshakes if each.members), None)
+    if members is not None:
+        return SnapshotMetadata(0, 0, last, members), ""
+    bootstrap_node, problem = choose_bootstrap_node(handshakes, node_count)
+    if bootstrap_node != name:
+        return None, problem
+    peers = sorted(each.name for each in handshakes if each.name != name)
+    voters = sorted([name, *peers][: target_voter_count(len(handshakes))])
+    return SnapshotMetadata(1, 0, last, tuple(voters)), ""
 
 
 def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> tuple[str, str]:

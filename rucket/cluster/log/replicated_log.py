@@ -22,7 +22,6 @@ until there is a leader again.
 
 from __future__ import annotations
 
-import enum
 import logging
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NoReturn
@@ -31,7 +30,6 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from rucket.cluster.consensus.engine import Timing
-from rucket.cluster.consensus.entries import encode_batch
 from rucket.cluster.consensus.messages import (
     AppendEntries,
     Behind,
@@ -51,29 +49,32 @@ from rucket.cluster.consensus.messages import (
 from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.raft_node import RaftNode
 from rucket.cluster.log.awaited_nodes import AwaitedNodes
-from rucket.cluster.log.bootstrap import choose_bootstrap_node
+from rucket.cluster.log.bootstrap import initial_metadata
 from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpHost
-from rucket.cluster.log.clock_comparison import REQUEST_INTERVAL_S, ClusterClock
+from rucket.cluster.log.clock_comparison import ClusterClock
 from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
-from rucket.cluster.log.disk_speed import Handover
 from rucket.cluster.log.divergence import DivergenceDetector, DivergencePorts
 from rucket.cluster.log.full_disk import retry_while_disk_full
+from rucket.cluster.log.leader_batches import LeaderBatches
+from rucket.cluster.log.leadership import LeadershipReview
 from rucket.cluster.log.learners import Learner, Learners
 from rucket.cluster.log.lease_holder import LeaseHolder
 from rucket.cluster.log.links import LinkHandler, Links, node_of
+from rucket.cluster.log.node_state import SERVING, State, member_views
+from rucket.cluster.log.peer_query import PeerQuery
 from rucket.cluster.log.proposals import PROPOSAL_TIMEOUT_S, AcceptedProposals, Proposals
 from rucket.cluster.log.raft_log_storage import RaftLogStorage
 from rucket.cluster.log.read_barriers import ReadBarriers
+from rucket.cluster.log.read_index import ReadIndexExchange
 from rucket.cluster.log.ticker import Ticker
 from rucket.cluster.log.voter_changes import VoterReconciler
-from rucket.cluster.log.voters import majority_lost_error, target_voter_count
+from rucket.cluster.log.voters import majority_lost_error
 from rucket.model.errors import (
     CommitUnknownError,
     MajorityLostError,
 )
-from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import ClusterNode
-from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
+from rucket.ports.cluster import ClusterView
 from rucket.ports.log import Log, LogEntry
 from rucket.ports.transport import ConnectionLostError
 
@@ -94,14 +95,10 @@ if TYPE_CHECKING:
 PENDING_EVENTS_MAX: Final = 10_000
 """When this many messages are unprocessed, peers are disconnected and must retry."""
 
-_BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
-_BATCH_COUNT_MAX: Final = 4096
-_PIPELINED_COUNT_MIN: Final = 64
 _HANDSHAKE_INTERVAL_S: Final = 0.5
 _BROADCAST_INTERVAL_S: Final = 1.0
 """The leader broadcasts the voters' Raft log record numbers at most this often."""
 
-_QUERY_ANY_PEER_S: Final = 1.0
 
 _LEADERLESS_TIMEOUT_FACTOR: Final = 4
 """How long the cluster may be without a leader before requests fail, as a multiple of the minimum
@@ -109,31 +106,6 @@ election timeout.
 """
 
 _logger = logging.getLogger(__name__)
-
-
-class State(enum.StrEnum):
-    """The role of a node in its cluster."""
-
-    FOUNDING = "is joining or bootstrapping a cluster, or is waiting for other nodes to return"
-    JOINING = "is catching up, and is waiting for the leader to assign its role"
-    LEARNER = "does not vote, and applies committed commands"
-    FOLLOWER = "votes, and appends the leader's entries to its log"
-    LEADER = "orders and replicates commands"
-
-
-NEXT_STATES: Final = {
-    State.FOUNDING: {State.JOINING, State.FOLLOWER},
-    State.JOINING: {State.LEARNER, State.FOLLOWER, State.LEADER},
-    State.LEARNER: {State.JOINING, State.FOLLOWER, State.LEADER},
-    State.FOLLOWER: {State.LEADER, State.JOINING, State.LEARNER},
-    State.LEADER: {State.FOLLOWER, State.JOINING, State.LEARNER},
-}
-"""The state transitions that are allowed from one step to the next. The simulation tests enforce
-them.
-"""
-
-SERVING: Final = frozenset({State.LEARNER, State.FOLLOWER, State.LEADER})
-"""The states in which a node can serve clients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,10 +176,6 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._proposals = Proposals(session)
         self._accepted = AcceptedProposals()
         self._cluster_clock = ClusterClock(node, ports.clock)
-        self._timestamp_clock = ports.timestamp_clock or self._cluster_clock
-        self._compared_s = 0.0
-        self._handover = Handover()
-        self._successors: set[str] = set()  # Empty unless a handover is in progress.
         self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
         self._lease = LeaseHolder(ports.clock, lease)
         self._events: list[Callable[[], None]] = []
@@ -233,9 +201,6 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._learner = Learner()
         self._learners = Learners()
         self._voter_reconciler = VoterReconciler(self._commands, ports.clock, self._timing)
-        # The time of the last fetch, and the fetch count.
-        self._last_peer_query: tuple[float, int] = (0.0, 0)
-        self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # See `_next_batch`.
         self._divergence = DivergenceDetector(
             session,
             DivergencePorts(
@@ -248,6 +213,33 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 lambda node: self._links.send_handshakes([node]),
             ),
         )
+        self._leadership = LeadershipReview(
+            node,
+            ports.clock,
+            self._cluster_clock,
+            self._storage,
+            ports.raft_log_directory,
+            self._links,
+            self._voter_nodes,
+            self._reachable,
+            self._handshakes,
+        )
+        self._batches = LeaderBatches(
+            self._accepted, self._leadership, (ports.timestamp_clock or self._cluster_clock).wall_ms
+        )
+        self._reads = ReadIndexExchange(
+            node,
+            ports.clock,
+            self._barriers,
+            self._lease,
+            self._voter_nodes,
+            self._reachable,
+            self._handshakes,
+            self._divergence.may_read,
+            self.send,
+            self._wake,
+        )
+        self._peer_query = PeerQuery(ports.clock, self._reachable, self._handshakes)
 
     def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:
         """Updates the set of nodes in the cluster. Call this only while the log is running."""
@@ -345,7 +337,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         if self._is_leaderless():
             raise self._majority_lost()
         promise = self._barriers.wait()
-        self._request_read_index()
+        self._reads.request(self._member, self._leader)
         await promise
 
     @override
@@ -404,40 +396,26 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 for name, position in self._learners.positions.items()
                 if name not in member.members
             }
-        learner_position = self._learner.snapshot_metadata
-        voters = (
-            learner_position.members
-            if learner_position
-            else ()
-            if member is None
-            else member.members
+        views = member_views(
+            self._nodes,
+            (*self._reachable, self._name),
+            self._voters,
+            leader,
+            lag,
+            self._cluster_clock.deviations,
         )
-        roles = {
-            node_of(name): "follower" if name in voters else "learner"
-            for name in (*self._reachable, self._name)
-        }
-        if leader:
-            roles[leader] = "leader"
-        deviations = self._cluster_clock.deviations
-        views = [
-            MemberView(
-                node,
-                roles.get(node, UNREACHABLE),
-                lag.get(node),
-                node in self.members,
-                round(deviations[node].milliseconds) if node in deviations else None,
-            )
-            for node in sorted(self._nodes)
-        ]
         problem = self._problem or self._catch_up.problem
         if not leader:
             problem = self._divergence.problem or problem
         term = self._raft_log.term
-        return ClusterView(self._node, leader, term, self.is_ready, tuple(views), problem)
+        return ClusterView(self._node, leader, term, self.is_ready, views, problem)
 
     @property
     def members(self) -> frozenset[str]:
         """The node names of all known voters."""
+        return self._voter_nodes()
+
+    def _voter_nodes(self) -> frozenset[str]:
         return frozenset(map(node_of, self._voters))
 
     @property
@@ -605,16 +583,16 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                     self._accepted.accept(term, name, message)
             case ReadIndexRequest(number, wants_lease):
                 member.read(
-                    lambda index: self._send_read_index(
+                    lambda index: self._reads.respond(
                         member, name, number, index, wants_lease=wants_lease
                     ),
                     name,
                     term,
                 )
             case Position(number, index, has_lease):
-                self._receive_read_index(member, number, index, has_lease=has_lease)
+                self._reads.on_response(member, number, index, has_lease=has_lease)
                 if index:
-                    self._request_read_index()
+                    self._reads.request(self._member, self._leader)
             case Fetch():
                 self._learners.pause_streaming(name)
                 self._tasks.spawn(self._catch_up.serve_fetch(name, message), "answer-fetch")
@@ -679,7 +657,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         member = self._member
         assert member is not None, "this node must have joined the cluster"
         self._send_to_leader(member)
-        command = self._next_batch(member)
+        command = self._batches.take(member)
         messages = member.begin(command)
         self._lease.update(member)  # This must precede any acknowledgement.
         for name, message in messages:
@@ -705,13 +683,14 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._leader_contact_s, self._has_seen_leader = self._clock.monotonic_s(), True
         elif self._is_leaderless():
             self._barriers.fail(self._majority_lost())
-            self._query_any_peer(member)
+            if peer := self._peer_query.next_peer(member, self._commands.last):
+                self._fetch(peer)
         if member.is_leader:
             self._learner.snapshot_metadata = None
             self._broadcast_record_numbers()
-            if self._is_batch_due(member):
+            if self._batches.is_due(member):
                 self._wake()
-        self._review_leadership(member)
+        self._leadership.review(member, self._nodes)
         if member.is_leader and member.has_applied_current_term:
             self._divergence.reject_diverged(member)
             self._notify_learners(member)
@@ -747,37 +726,6 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 f"{PROPOSAL_TIMEOUT_S:.0f} s"
             )
             self._refuse(expired, CommitUnknownError(reason))
-
-    def _next_batch(self, member: RaftNode) -> bytes | None:
-        """Returns the leader's next entry, or None.
-
-        The leader appends a batch after each election and each membership change, even if the batch
-        is empty. After an election, the batch's checksum lets nodes compare their histories for the
-        new term. After a membership change, the batch forces every voter to record on disk that the
-        change was committed.
-        """
-        if not member.is_leader:
-            return None
-        term = self._raft_log.term
-        payloads = (
-            self._accepted.next_batch(term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX)
-            if self._is_batch_due(member)
-            else []
-        )
-        if not payloads and self._announced == (term, member.members):
-            return None
-        self._announced = term, member.members
-        return encode_batch(self._timestamp_clock.wall_ms() << LOGICAL_BITS, payloads)
-
-    def _is_batch_due(self, member: RaftNode) -> bool:
-        """Returns whether the leader should append the waiting commands now.
-
-        An entry costs every node a sync and an index transaction, whatever its size. If only a few
-        commands are waiting, they are therefore delayed until the previous entry is acknowledged,
-        and are then appended as one entry.
-        """
-        count = 0 if self._successors else len(self._accepted)
-        return count >= _PIPELINED_COUNT_MIN or (count > 0 and not member.awaits_majority)
 
     async def _apply_committed(
         self, entries: list[LogEntry], *, are_in_raft_log: bool = True
@@ -816,112 +764,11 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 else:
                     self.send(leader, message)
         if leader != self._name:
-            self._request_read_index()
+            self._reads.request(member, leader)
         elif self._barriers.start_request_if_due(self._clock.monotonic_s()):
-            number = self._barriers.number
-            has_lease = self._lease.prepare_request(member) and self._all_support_leases()
-            member.read(
-                lambda index: self._receive_read_index(
-                    member, number, index, has_lease=has_lease and index is not None
-                )
-            )
+            self._reads.request_locally(member)
 
-    def _request_read_index(self) -> None:
-        """Requests a read index for the waiting readers if another node is the leader.
-
-        If this node is the leader, it defers the request to its next step, which cannot run while
-        the disk is hung. A leader's messages act as heartbeats, so a leader with a hung disk must
-        not send any.
-        """
-        leader = self._leader
-        if leader == self._name:
-            self._wake()
-        elif leader in self._reachable and self._barriers.start_request_if_due(
-            self._clock.monotonic_s()
-        ):
-            assert self._member is not None, "a node that knows the leader must have joined"
-            self.send(
-                leader,
-                ReadIndexRequest(self._barriers.number, self._lease.prepare_request(self._member)),
-            )
-
-    def _send_read_index(
-        self, member: RaftNode, name: str, number: int, index: int | None, *, wants_lease: bool
-    ) -> None:
-        """Responds to another node's read index request."""
-        if not self._divergence.may_read(name):
-            index = None
-        may_have_lease = bool(index) and wants_lease and self._all_support_leases()
-        has_lease = may_have_lease and member.grant_lease(name)
-        self.send(name, Position(number, index or 0, has_lease))
-
-    def _receive_read_index(
-        self, member: RaftNode, number: int, index: int | None, *, has_lease: bool
-    ) -> None:
-        """Handles the response to this node's read index request."""
-        if has_lease and number == self._barriers.number:
-            self._lease.begin(member)
-        self._barriers.on_response(number, index or 0)
-
-    def _all_support_leases(self) -> bool:
-        """Returns whether all other voters run a release that supports read leases."""
-        handshakes = [self._handshakes.get(name) for name in self.members - {self._node}]
-        return all(handshake is not None and handshake.keeps_leases for handshake in handshakes)
-
-    # --- Leadership and rollback detection
-    def _review_leadership(self, member: RaftNode) -> None:
-        """Transfers leadership if this node has a wrong clock or a slow disk, or is marked out.
-
-        A running node is marked out when all of its devices have failed. It should not remain the
-        leader, because re-encoding runs on the leader and needs a working device.
-        """
-        now_s = self._clock.monotonic_s()
-        if self._successors:
-            self._successors = self._handover.successors(now_s) if member.is_leader else set()
-            member.transfer_leadership(self._successors)
-        if now_s - self._compared_s < REQUEST_INTERVAL_S:
-            return
-        self._compared_s = now_s
-        self._links.send_handshakes(sorted(self.members - {self._node}))
-        self._cluster_clock.evaluate(self.members)
-        out = {name for name, node in self._nodes.items() if node.is_out}
-        faster = self._storage.speed.faster_voters(self._reported_sync_us(member), now_s)
-        is_unsuitable = self._cluster_clock.is_wrong or self._node in out
-        member.avoids_leadership = is_unsuitable or bool(faster)
-        if member.is_leader and member.avoids_leadership:
-            deviations = self._cluster_clock.deviations
-            with_correct_clock = {
-                name
-                for name in member.members & self._reachable
-                if (deviation := deviations.get(node_of(name))) is not None
-                and not deviation.is_wrong
-            }
-            healthy = {name for name in with_correct_clock if node_of(name) not in out}
-            successors = healthy & faster
-            if successors:
-                self._hand_over(successors, now_s)
-            elif is_unsuitable:
-                last_resort = with_correct_clock if self._cluster_clock.is_wrong else set()
-                member.transfer_leadership(healthy or last_resort)
-
-    def _hand_over(self, successors: set[str], now_s: float) -> None:
-        """Starts handing over leadership to a voter with a faster disk."""
-        self._handover.begin(successors, now_s)
-        self._successors = self._handover.successors(now_s)
-        if self._storage.speed.record_handover(now_s):
-            _logger.warning(
-                "this node is handing over leadership, because its Raft log takes %.0f ms to "
-                "sync and other nodes are much faster. Check the disk that holds %s",
-                self._storage.speed.sync_s(now_s) * 1000,
-                self._ports.raft_log_directory,
-            )
-
-    def _reported_sync_us(self, member: RaftNode) -> dict[str, int]:
-        """Returns the sync time that each reachable voter has reported."""
-        voters = member.members & self._reachable
-        return {
-            each.name: each.sync_us for each in self._handshakes.values() if each.name in voters
-        }
+    # --- Rollback detection
 
     def _broadcast_record_numbers(self) -> None:
         """Broadcasts the number of the latest Raft log record seen from each voter.
@@ -959,17 +806,12 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         _, local_handshake = self.build_handshake()
         seen = [self._handshakes.get(node_of(name)) for name in self._reachable]
         handshakes = [local_handshake, *(handshake for handshake in seen if handshake is not None)]
-        members = next((each.members for each in handshakes if each.members), None)
-        if members is not None:
-            self._raft_log.reset_to(SnapshotMetadata(0, 0, self._commands.last, members))
-        else:
-            bootstrap_node, self._problem = choose_bootstrap_node(handshakes, len(self._nodes))
-            if bootstrap_node != self._name:
-                return
-            peers = sorted(each.name for each in handshakes if each.name != bootstrap_node)
-            voters = sorted([bootstrap_node, *peers][: target_voter_count(len(handshakes))])
-            self._raft_log.reset_to(SnapshotMetadata(1, 0, self._commands.last, tuple(voters)))
-        self._problem = ""
+        metadata, self._problem = initial_metadata(
+            self._name, handshakes, len(self._nodes), self._commands.last
+        )
+        if metadata is None:
+            return
+        self._raft_log.reset_to(metadata)
         await self._storage.write()
         self._join(self._raft_log.first_index)
         self._links.send_handshakes()
@@ -1059,31 +901,6 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         """Requests the missing commands from another node."""
         if name in self._reachable:
             self._catch_up.request(name)
-
-    def _query_any_peer(self, member: RaftNode) -> None:
-        """Requests the missing commands from a peer that is ahead, trying each peer in turn.
-
-        The current leader may have joined while this node was down, in which case this node can
-        learn about the leader only from those commands.
-
-        A node with a pending membership change also asks voters that are at the same position.
-        Those voters may know that the change is committed, and the election may need the new voter.
-        """
-        now_s, (requested_s, count) = self._clock.monotonic_s(), self._last_peer_query
-        if now_s - requested_s < _QUERY_ANY_PEER_S:
-            return
-        self._last_peer_query = now_s, count + 1
-        handshakes = [self._handshakes.get(node_of(name)) for name in sorted(self._reachable)]
-        last = self._commands.last
-        ahead = [each.name for each in handshakes if each and each.sequence_number > last]
-        if member.has_pending_change:
-            ahead += [
-                each.name
-                for each in handshakes
-                if each and each.sequence_number == last and each.name in each.members
-            ]
-        if ahead:
-            self._fetch(ahead[count % len(ahead)])
 
     async def _resume_from(self, member: RaftNode, reached: CatchUpPosition) -> None:
         """Continues as a voter or a learner from the position that catch-up has reached."""

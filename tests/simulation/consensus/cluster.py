@@ -31,7 +31,12 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.consensus import raft_log
 from rucket.cluster.consensus.engine import Timing, patch_engine
-from rucket.cluster.log import catch_up, lease_holder, raft_log_storage, replicated_log
+from rucket.cluster.log import (
+    catch_up,
+    leader_batches,
+    lease_holder,
+    raft_log_storage,
+)
 from rucket.cluster.log.consensus_state import RestartRequiredError
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
@@ -181,7 +186,7 @@ def short_journals() -> Iterator[None]:
         replaced(raft_log, "SUMMARY_INTERVAL_BYTES", 200),
         replaced(raft_log, "RECORD_SIZE_BYTES_MIN", 0),
         replaced(catch_up, "CHUNK_SIZE_BYTES", 1000),
-        replaced(replicated_log, "_PIPELINED_COUNT_MIN", 1),
+        replaced(leader_batches, "_PIPELINED_COUNT_MIN", 1),
     ):
         yield
 
@@ -727,7 +732,7 @@ def run_scenario(
             replaced(cluster_nodes, "POLL_INTERVAL_S", _POLL_INTERVAL_S),
             replaced(lease_holder, "IDLE_S_MIN", 0.0 if cluster.is_eager else _QUIET_S),
             # The few clients of a run would otherwise never put two entries in flight.
-            replaced(replicated_log, "_PIPELINED_COUNT_MIN", 1) if seed % 2 else nullcontext(),
+            replaced(leader_batches, "_PIPELINED_COUNT_MIN", 1) if seed % 2 else nullcontext(),
             sabotage.patch(),
         ):
             cluster.scheduler.run(observer, scenario(cluster, SimulatedTasks(observer)))

@@ -2,32 +2,32 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import socket
 from functools import partial
-from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from typing_extensions import override
 
-from rucket.model.errors import DeviceError
 from rucket.model.messages.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
 from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
-from rucket.net.cluster.link_dialer import HANDSHAKE_S_MAX, TlsDialer
+from rucket.net.cluster.link_dialer import TlsDialer
+from rucket.net.cluster.link_upgrade import (
+    HANDSHAKE_S_MAX,
+    RESPONSE_SIZE_BYTES_MAX,
+    UpgradeResponse,
+    encode_request,
+    parse_response,
+)
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable
-    from concurrent.futures import Future
 
     from rucket.net.clients.http_client import HttpClient
-    from rucket.net.cluster.link_dialer import LinkLoop, MainLoop
+    from rucket.net.cluster.link_loops import LinkLoop, MainLoop
     from rucket.ports.duplex import BulkHandler, DuplexHandler
 
-_RESPONSE_SIZE_BYTES_MAX: Final = 8192
-_SWITCHING: Final = b"HTTP/1.1 %d " % HTTPStatus.SWITCHING_PROTOCOLS
 
 _logger = logging.getLogger(__name__)
 
@@ -56,28 +56,17 @@ class BulkDialer(TlsDialer):
         self._trusted_network = trusted_network
 
     @override
-    async def _dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
-        try:
-            pending = self._threads.submit(partial(upgrade, self._client, self._trusted_network))
-            try:
-                upgraded = await asyncio.wrap_future(pending)
-            except asyncio.CancelledError:
-                pending.add_done_callback(_close_unused)
-                raise
-        except MalformedMessageError as error:
-            failed(DeviceError(f"unexpected response to the protocol upgrade: {error}"))
-        except (OSError, RuntimeError) as error:  # RuntimeError: no thread could be started
-            failed(error)
+    async def _connect(self, handler: DuplexHandler) -> None:
+        upgraded = await self._open(partial(upgrade, self._client, self._trusted_network), _close)
+        if upgraded is None:
+            await super()._connect(handler)
         else:
-            if upgraded is None:
-                await super()._dial(handler, failed)
-            else:
-                BulkConnection(*upgraded, cast("BulkHandler", handler), is_client=True).start()
+            BulkConnection(*upgraded, cast("BulkHandler", handler), is_client=True).start()
 
 
-def _close_unused(pending: Future[Upgraded | None]) -> None:
-    if not pending.cancelled() and pending.exception() is None and (unused := pending.result()):
-        unused.sock.close()
+def _close(upgraded: Upgraded | None) -> None:
+    if upgraded is not None:
+        upgraded.sock.close()
 
 
 def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
@@ -95,15 +84,13 @@ def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
         sock.settimeout(HANDSHAKE_S_MAX)
         tls = client.tls.wrap_socket(sock, server_hostname=client.server_name)
     with tls:
-        request = f"GET {BULK_PATH} HTTP/1.1\r\nhost: {client.host_header}\r\n"
-        tls.sendall(request.encode() + own.encode())
-        head, _, rest = _read_response(tls).partition(b"\r\n\r\n")
-        if not head.startswith(_SWITCHING):
+        tls.sendall(encode_request(BULK_PATH, client.host_header, own.encode()))
+        response = _read_response(tls)
+        if not response.is_accepted:
             return None
-        lines = (line.partition(b": ") for line in head.split(b"\r\n")[1:])
-        other = decode_offer((name, value) for name, _, value in lines)
+        other = decode_offer(response.headers)
         try:
-            if rest or tls.recv(1):
+            if response.rest or tls.recv(1):
                 raise MalformedMessageError("the node did not end the TLS session")
             tls.unwrap()
             _await_ready(tls)
@@ -124,12 +111,10 @@ def _await_ready(sock: socket.socket) -> None:
         raise ConnectionResetError("the node closed the connection")
 
 
-def _read_response(tls: ssl.SSLSocket) -> bytes:
-    response = b""
-    while b"\r\n\r\n" not in response:
-        if len(response) >= _RESPONSE_SIZE_BYTES_MAX:
-            raise MalformedMessageError("the response headers are too large")
-        if not (data := tls.recv(_RESPONSE_SIZE_BYTES_MAX)):
+def _read_response(tls: ssl.SSLSocket) -> UpgradeResponse:
+    received = b""
+    while (response := parse_response(received)) is None:
+        if not (data := tls.recv(RESPONSE_SIZE_BYTES_MAX)):
             raise ConnectionResetError("the node closed the connection")
-        response += data
+        received += data
     return response

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.algorithms.health import Health
 from rucket.model.messages.node_space import AMPLE_BYTES
-from rucket.net.cluster.link_dialer import LinkLoop
+from rucket.net.cluster.link_loops import LinkLoop
 from rucket.net.elastic_threads import ElasticThreads
 
 if TYPE_CHECKING:

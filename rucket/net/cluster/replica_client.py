@@ -66,7 +66,8 @@ from rucket.model.records import UNDECODABLE
 from rucket.net.clients.http_client import IDLE_S_MAX, REQUEST_ERRORS
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.link_client import PeerLink
-from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
+from rucket.net.cluster.link_dialer import TlsDialer
+from rucket.net.cluster.link_loops import MainLoop
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.refused_connections import explain_certificate_error
 from rucket.net.elastic_threads import ElasticThreads

@@ -50,7 +50,6 @@ from rucket.model.messages.link_messages import SMALL_TRANSFER_BYTES_MAX
 from rucket.model.messages.node_space import AMPLE_BYTES
 from rucket.model.messages.replica_messages import (
     BACKLOG,
-    CRC,
     CRC_HEADER,
     DISK_COUNTS,
     DISK_USAGE,
@@ -63,8 +62,13 @@ from rucket.model.messages.replica_messages import (
     decode_sizes,
 )
 from rucket.model.records import UNDECODABLE
-from rucket.net.clients.http_client import IDLE_S_MAX, REQUEST_ERRORS
+from rucket.net.clients.http_client import IDLE_S_MAX
 from rucket.net.cluster.bulk_dialer import BulkDialer
+from rucket.net.cluster.https_upload import (
+    PEER_ERRORS,
+    SYNC_TIMEOUT_S,
+    HttpsUpload,
+)
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.link_dialer import TlsDialer
 from rucket.net.cluster.link_loops import MainLoop
@@ -86,7 +90,7 @@ from rucket.ports.replicas import (
 from rucket.ports.spans import NO_SPAN, begin_span
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
     from struct import Struct
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
@@ -102,25 +106,15 @@ T = TypeVar("T")
 THREAD_COUNT: Final = 8
 PROBE_S_MAX: Final = 10.0
 RESPONSE_TIMEOUT_S: Final = 2.0
-SYNC_TIMEOUT_S: Final = 30.0
-"""How long a peer may take to sync a blob to disk. Large blobs get additional time. The watchdog
-detects unresponsive peers separately.
-"""
 
-SYNCED_BYTES_PER_S_MIN: Final = 10_000_000
 
 USAGE_INTERVAL_S: Final = 5.0
 """How often the disk usage is requested from a peer whose heartbeats do not include it."""
 
 WAIT_S_MAX: Final = 1.0
-UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
 
-_REQUEST_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
-"""The exceptions that indicate a failed request. They include ValueError, which is raised when
-another thread has shut down the connection.
-"""
 
 analyze_types(BlobHead, JobStatus, LogEntry, NodeReport)
 
@@ -311,7 +305,7 @@ class ReplicaClient(BlobPeer):
         try:
             with closing(self._client.connect_patiently(PROBE_S_MAX)) as connection:
                 connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
-        except _REQUEST_ERRORS as error:
+        except PEER_ERRORS as error:
             self.mark_down(error)
             return
         self._heard_s = now_s = self._clock.monotonic_s()
@@ -359,7 +353,7 @@ class ReplicaClient(BlobPeer):
         if not self.is_unreachable:
             try:
                 return self._client.acquire(timeout_s)
-            except _REQUEST_ERRORS as error:
+            except PEER_ERRORS as error:
                 self.mark_down(error)
         raise self._unavailable()
 
@@ -398,7 +392,7 @@ class ReplicaClient(BlobPeer):
             response = connection.send_request(
                 method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
             )
-        except _REQUEST_ERRORS as error:
+        except PEER_ERRORS as error:
             connection.close()
             raise self._unavailable() from error
         finally:
@@ -748,7 +742,7 @@ class ReplicaClient(BlobPeer):
         if self._watch.uses_links:
             on_done = _with_span_end(span, on_done)
             return self._bulk_link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
-        return _Upload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
+        return HttpsUpload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
 
     def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:
         """Waits until the send queue has space or the `should_stop` callback returns True.
@@ -815,162 +809,3 @@ class _PendingRead(PendingRead):
             return self._result(seconds)
         except TimeoutError:
             return None
-
-
-class _Upload(ReplicaUpload):
-    """A blob upload in progress.
-
-    The upload holds one connection from start to finish. It occupies a thread only while it has
-    data to send, so slow S3 clients do not tie up threads.
-    """
-
-    def __init__(
-        self,
-        client: ReplicaClient,
-        blob_id: BlobId,
-        size_bytes: int | None,
-        on_done: Callable[[bool], None],
-        trace: Mapping[str, str],
-    ) -> None:
-        self._client = client
-        self._blob_id = blob_id
-        self._size_bytes = size_bytes
-        self._on_done = on_done
-        self._trace = trace
-        self._chunks: deque[bytes] = deque()
-        self._waiting_bytes = 0
-        self._is_running = False
-        self._is_finished = False
-        self._is_done = False
-        self._connection: Connection | None = None
-        self._crc = 0
-        self._sent_bytes = 0
-
-    @override
-    def write(self, chunk: bytes) -> None:
-        client = self._client
-        client.wait_for_space(lambda: self._is_done)
-        with client.changed:
-            while not self._is_done and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
-                client.changed.wait()
-            if self._is_done:
-                return
-            self._chunks.append(chunk)
-            self._waiting_bytes += len(chunk)
-            client.waiting_bytes += len(chunk)
-        self._schedule_send()
-
-    @override
-    def finish(self) -> None:
-        with self._client.changed:
-            self._is_finished = True
-        self._schedule_send()
-
-    @override
-    def abort(self) -> None:
-        if not self._is_finished:
-            self._end(is_stored=False)
-
-    def _schedule_send(self) -> None:
-        with self._client.changed:
-            if self._is_running or self._is_done:
-                return
-            self._is_running = True
-        if not self._client.submit(self._send):
-            self._end(is_stored=False)
-
-    def _end(self, *, is_stored: bool) -> None:
-        """Ends the upload exactly once. May be called from any thread."""
-        client = self._client
-        with client.changed:
-            if self._is_done:
-                return
-            self._is_done = True
-            client.waiting_bytes -= self._waiting_bytes
-            self._waiting_bytes = 0
-            self._chunks.clear()
-            client.changed.notify_all()
-            connection = None if self._is_running else self._connection
-        if connection is not None:
-            connection.close()
-        self._on_done(is_stored)
-
-    def _send(self) -> None:
-        """Sends the queued chunks."""
-        try:
-            while self._send_next():
-                pass
-        except (*_REQUEST_ERRORS, DeviceError) as error:
-            _logger.debug("failed to send a replica to node %s: %s", self._client.name, error)
-            self._end(is_stored=False)
-        finally:
-            if self._is_done and self._connection is not None:
-                self._connection.close()
-
-    def _send_next(self) -> bool:
-        """Sends the next chunk or the end of the blob.
-
-        Returns False if there is nothing to send.
-        """
-        client = self._client
-        with client.changed:
-            chunk = self._chunks.popleft() if self._chunks else b""
-            if self._is_done or not (chunk or self._is_finished):
-                self._is_running = False
-                return False
-        connection = self._connection
-        if connection is None:
-            connection = self._connection = client.connect(SYNC_TIMEOUT_S)
-            self._send_headers(connection)
-        elif client.is_unreachable:  # the peer may have gone down while the upload was idle
-            raise DeviceError("the node is not responding")
-        client.track_request(connection)
-        try:
-            if chunk:
-                self._crc = crc32c(chunk, self._crc)
-                self._sent_bytes += len(chunk)
-                self._send_bytes(connection, chunk)
-            else:
-                self._send_end(connection)
-        finally:
-            client.untrack_request(connection)
-        if not chunk:
-            self._connection = None
-            client.release(connection)
-            self._end(is_stored=True)
-        with client.changed:
-            if not self._is_done:
-                self._waiting_bytes -= len(chunk)
-                client.waiting_bytes -= len(chunk)
-                client.changed.notify_all()
-        return True
-
-    def _send_headers(self, connection: Connection) -> None:
-        connection.putrequest("PUT", f"{PATH}/{self._blob_id.hex()}", skip_accept_encoding=True)
-        if self._size_bytes is None:
-            connection.putheader("transfer-encoding", "chunked")
-        else:
-            connection.putheader("content-length", str(self._size_bytes + CRC.size))
-        for name, value in self._trace.items():
-            connection.putheader(name, value)
-        connection.endheaders()
-
-    def _send_bytes(self, connection: Connection, data: bytes) -> None:
-        with connection.corked(len(data)):
-            if self._size_bytes is None:
-                connection.send(b"%x\r\n" % len(data))
-                connection.send(data)
-                connection.send(b"\r\n")
-            else:
-                connection.send(data)
-
-    def _send_end(self, connection: Connection) -> None:
-        self._send_bytes(connection, CRC.pack(self._crc))
-        if self._size_bytes is None:
-            connection.send(b"0\r\n\r\n")
-        connection.sock.settimeout(SYNC_TIMEOUT_S + self._sent_bytes / SYNCED_BYTES_PER_S_MIN)
-        response = connection.getresponse()
-        data = response.read(READ_SIZE_BYTES_MAX)
-        if response.status != HTTPStatus.OK:
-            reason = data[:200].decode(errors="replace")
-            raise DeviceError(f"the node responded with status {response.status}: {reason}")

@@ -14,7 +14,7 @@ import pytest
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy, ReplicatedBlobs
 from rucket.cluster.placement import Policy
 from rucket.model.errors import DeviceUnavailableError, WriteQuorumError
-from rucket.net.cluster.replica_client import SYNC_TIMEOUT_S
+from rucket.net.cluster.https_upload import SYNC_TIMEOUT_S
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id

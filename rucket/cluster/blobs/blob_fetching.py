@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from contextlib import ExitStack, closing, nullcontext, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -95,15 +95,15 @@ class BlobFetcher:
         local: ReplicaStore,
         members: Members,
         index: IndexReader,
-        lock: Lock | None = None,
-        hedging: HedgeDelay | None = None,
+        lock: Lock,
+        hedging: HedgeDelay,
     ) -> None:
         self.read_ahead = ReadAhead()
         self._local = local
         self._members = members
         self._index = index
         self._hedging = hedging
-        self._lock: Lock = lock or nullcontext()
+        self._lock = lock
         self._written_bytes: dict[BlobId, int] = {}
 
     @property

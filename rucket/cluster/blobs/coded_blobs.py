@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.cluster.blobs.replica_readers import FAILOVER_ERRORS
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder, Profile, coder_for
-from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes, Gathering
+from rucket.cluster.fragments.gathering import FragmentNodes, Gathering
 from rucket.cluster.fragments.open_fragments import open_fragment
 from rucket.cluster.fragments.streams import READ_AHEAD_SHARE, RUN_STRIPES_MAX
 from rucket.model.errors import (
@@ -66,7 +66,7 @@ class FragmentReader:
         peers: The nodes that may hold further fragments, with the most likely node first.
         budget: Limits the memory for read-ahead. None means no limit.
         is_sequential: Whether the whole blob will be read, so that read-ahead can start at once.
-        hedging: Adapts the wait for a slow node to the other nodes. None means a fixed wait.
+        hedging: Adapts the wait for a slow node to the other nodes.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class FragmentReader:
         budget: TransferBudget | None = None,
         *,
         is_sequential: bool = False,
-        hedging: HedgeDelay | None = None,
+        hedging: HedgeDelay,
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
@@ -155,7 +155,7 @@ class FragmentReader:
         return self._reserved_bytes > 0
 
     def _start(self, stripes: range) -> None:
-        started_s = self._hedging.clock.monotonic_s() if self._hedging else 0.0
+        started_s = self._hedging.clock.monotonic_s()
         self._runs.append(_Run(stripes, Gathering(self._nodes), {}, started_s))
         self._send(self._runs[-1])
 
@@ -191,8 +191,6 @@ class FragmentReader:
     def _receive(self, run: _Run, name: str) -> Buffer | None:
         if name == _LOCAL and self._local is not None:
             return self._local.read(*self._range_of(run))
-        if self._hedging is None:
-            return run.reads[name].wait(HEDGE_AFTER_S)
         data = run.reads[name].wait(self._hedging.delay_s)
         if data is not None:
             self._hedging.record(run.started_s)
@@ -213,6 +211,7 @@ def open_coded(
     coder: Coder,
     local: Blobs,
     peers: Sequence[SlotSource],
+    hedging: HedgeDelay,
     budget: TransferBudget | None = None,
 ) -> BlobReader:
     """Opens an erasure-coded blob. This call blocks.
@@ -229,7 +228,9 @@ def open_coded(
     else:
         reader = fragment.reader
         fragment_size_bytes, size_bytes = reader.size_bytes, fragment.blob_size_bytes
-    fragments = FragmentReader(blob_id, coder, reader, fragment_size_bytes, peers, budget)
+    fragments = FragmentReader(
+        blob_id, coder, reader, fragment_size_bytes, peers, budget, hedging=hedging
+    )
     return _CodedReader(blob_id, coder, fragments, size_bytes)
 
 

@@ -36,6 +36,7 @@ from rucket.cluster.blobs.replica_readers import (
 )
 from rucket.cluster.blobs.write_quorum import WriteQuorum
 from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.slots import node_of, slots_on
 from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.blobs import BlobReader
+    from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
     from rucket.ports.replicas import BlobPeer, ReplicaStore, ReplicaUpload, SlotSource
@@ -125,6 +127,7 @@ class ReplicatedBlobs(Blobs):
         members: Members,
         threads: Threads,
         random: Random,
+        clock: Clock,
         redundancy: Redundancy = DEFAULT_REDUNDANCY,
         budget: TransferBudget | None = None,
     ) -> None:
@@ -134,6 +137,7 @@ class ReplicatedBlobs(Blobs):
         self._threads = threads
         self._random = random
         self._redundancy = redundancy
+        self._hedging = HedgeDelay(clock)
 
     @override
     def device_of(self, blob_id: BlobId) -> int:
@@ -491,7 +495,12 @@ class ReplicatedBlobs(Blobs):
         if coding is not None:
             sources = peers if slot_count_of(blob_id) == 1 else self._slots_for(blob_id, peers)
             return open_coded(
-                blob_id, coder_for(Profile(*coding)), self._local, sources, self._budget
+                blob_id,
+                coder_for(Profile(*coding)),
+                self._local,
+                sources,
+                self._hedging,
+                self._budget,
             )
         try:
             reader = self._local.open(blob_id)

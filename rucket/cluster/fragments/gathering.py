@@ -8,7 +8,7 @@ a blob with several slots, each slot takes the place of a node (`rucket.cluster.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
 
@@ -17,12 +17,6 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import Buffer
-
-HEDGE_AFTER_S: Final = 0.25
-"""If a reader waits longer than this for a node, it also requests the data from other nodes.
-
-A stream waits longer while most nodes are slow (`rucket.cluster.fragments.hedge_delay`).
-"""
 
 
 class FragmentNodes:

@@ -11,10 +11,11 @@ from collections import deque
 from statistics import median_low
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.fragments.gathering import HEDGE_AFTER_S
-
 if TYPE_CHECKING:
     from rucket.ports.clock import Clock
+
+HEDGE_AFTER_S: Final = 0.25
+"""The shortest delay, which applies while most nodes respond quickly."""
 
 HEDGE_AFTER_S_MAX: Final = 2.0
 MEDIAN_FACTOR: Final = 6

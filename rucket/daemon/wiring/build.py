@@ -534,7 +534,13 @@ def _build_client(
         threads = SystemThreads()
         budget = TransferMemory(memory, threads.lock())
         blobs = ReplicatedBlobs(
-            devices.blobs, cluster.members, threads, random, settings.cluster.redundancy, budget
+            devices.blobs,
+            cluster.members,
+            threads,
+            random,
+            clock,
+            settings.cluster.redundancy,
+            budget,
         )
         if serves_requests:
             from rucket.cluster.fragments.open_fragments import OpenFragments

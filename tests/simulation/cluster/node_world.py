@@ -312,7 +312,9 @@ class NodeWorld(World):
         own = self._serving[process] = devices.blobs
         members = self.members_of(process)
         threads = SimulatedThreads(process, self._ways[process].wait)
-        return ReplicatedBlobs(own, members, threads, random, self.config.cluster.redundancy)
+        return ReplicatedBlobs(
+            own, members, threads, random, self.machine.clock, self.config.cluster.redundancy
+        )
 
     def serving_blobs(self) -> tuple[Process, Any] | None:
         """What answers other nodes, and with what; None while nothing does."""

@@ -11,8 +11,8 @@ import pytest
 from rucket.cluster.blobs.coded_blobs import open_coded
 from rucket.cluster.erasure import Coder
 from rucket.cluster.fragments import open_fragments, sibling_disks
-from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, Gathering
-from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S_MAX
+from rucket.cluster.fragments.gathering import Gathering
+from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S, HEDGE_AFTER_S_MAX, HedgeDelay
 from rucket.model.errors import CorruptionError, DeviceUnavailableError, OverloadedError
 from rucket.model.messages.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
@@ -223,7 +223,14 @@ def test_an_outage_that_ends_before_the_client_needs_the_data_is_harmless(world,
 
 
 def read_in_a_thread(world, whole):
-    reader = open_coded(whole.blob_id, world.coder, world.local, world.members.peers, world.budget)
+    reader = open_coded(
+        whole.blob_id,
+        world.coder,
+        world.local,
+        world.members.peers,
+        HedgeDelay(world.clock),
+        world.budget,
+    )
     with closing(reader):
         return reader.read(0, whole.size_bytes)
 

@@ -232,7 +232,9 @@ class Cluster:
         self.members = [Members(node.name, lambda it: by_name[it.name].client()) for node in nodes]
         self.set_nodes(by_name)
         self.blobs = [
-            ReplicatedBlobs(node.own, members, SystemThreads(), SystemRandom(), redundancy)
+            ReplicatedBlobs(
+                node.own, members, SystemThreads(), SystemRandom(), SystemClock(), redundancy
+            )
             for node, members in zip(nodes, self.members, strict=True)
         ]
 

@@ -6,6 +6,7 @@ for several slots, and `tests/storage/test_direct_reads.py` counts the reads on 
 
 import random
 from collections import defaultdict
+from contextlib import nullcontext
 
 import pytest
 
@@ -14,6 +15,8 @@ from rucket.cluster.blobs.blob_fetching import BlobFetcher
 from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.fragments import hedge_delay
+from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.isa_l import CauchyCode
 from rucket.net.cluster import link_client, replica_client
 from rucket.net.cluster.bulk_records import RecordReader
@@ -21,6 +24,7 @@ from rucket.store.blobs.file_blobs import FileBlobWriter
 from rucket.wire.internode import link_server
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write
+from tests.unit.fakes import FakeClock
 
 MIB = 1024 * 1024
 DATA = random.Random(1).randbytes(16 * MIB)
@@ -30,7 +34,8 @@ DATA = random.Random(1).randbytes(16 * MIB)
 def node(tmp_path, monkeypatch):
     """One of six nodes with 4+2 coding. A busy machine causes no hedged or repeated requests."""
     for module, name in (
-        (coded_blobs, "HEDGE_AFTER_S"),
+        (hedge_delay, "HEDGE_AFTER_S"),
+        (hedge_delay, "HEDGE_AFTER_S_MAX"),
         (link_client, "LAG_S"),
         (link_client, "READ_STALL_S_MAX"),
         (link_server, "READ_S_MAX"),
@@ -71,7 +76,9 @@ def _counts_and_mib(calls):
 @pytest.mark.parametrize("data_count", range(2, 17))
 def test_no_run_of_a_repair_exceeds_the_size_limit_of_a_read(data_count):
     coder = coder_for(Profile(data_count, 2))
-    reader = coded_blobs.FragmentReader(b"", coder, None, 1 << 30, (), is_sequential=True)
+    reader = coded_blobs.FragmentReader(
+        b"", coder, None, 1 << 30, (), is_sequential=True, hedging=HedgeDelay(FakeClock())
+    )
 
     assert MIB // 2 <= reader._run_stripes * reader.piece_size_bytes <= 4 * MIB
 
@@ -88,7 +95,9 @@ def test_a_large_write_and_its_repair_stay_within_their_budgets(node, calls):
     (census,) = take_census(node.own, node.members, [blob_id])
     calls.clear()
 
-    fetcher = BlobFetcher(node.own, node.members, node.log.index)
+    fetcher = BlobFetcher(
+        node.own, node.members, node.log.index, nullcontext(), HedgeDelay(FakeClock())
+    )
     sum(fetcher.build_fragment(census, number, lambda: True))
 
     assert _counts_and_mib(calls) == {"records": (8, 16), "coding": (2, 16), "writes": (2, 4)}

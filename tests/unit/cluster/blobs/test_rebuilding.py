@@ -3,6 +3,7 @@
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -178,7 +179,9 @@ def test_an_existing_fragment_is_copied_unless_its_owner_replaces_it(
     if is_replaced:
         owner.own.delete(blob_id)
         owner.own.store_replicas([(blob_id, other_fragment)])
-    fetcher = BlobFetcher(node.own, node.members, node.log.index)
+    fetcher = BlobFetcher(
+        node.own, node.members, node.log.index, nullcontext(), HedgeDelay(FakeClock())
+    )
 
     costs = fetcher.build_fragment(census, census.fragment_numbers[owner.name], lambda: True)
 

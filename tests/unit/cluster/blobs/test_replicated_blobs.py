@@ -213,7 +213,7 @@ def test_a_member_that_hangs_costs_one_short_wait(three: Cluster, *, shakes_hand
         port = silent.getsockname()[1]
         clients = [client_of("silent", port, node.tls[1], has_link=node.has_link), other.client()]
         members = members_of(node.name, clients)
-        blobs = ReplicatedBlobs(node.own, members, SystemThreads(), SystemRandom())
+        blobs = ReplicatedBlobs(node.own, members, SystemThreads(), SystemRandom(), SystemClock())
         data = _data(12 * MIB)
         began_s = CLOCK.monotonic_s()
         try:

@@ -50,7 +50,7 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
     cluster = connect_cluster(here.cluster, index)
     assert cluster is not None
     members = cluster.members
-    blobs = ReplicatedBlobs(own, members, SystemThreads(), SystemRandom())
+    blobs = ReplicatedBlobs(own, members, SystemThreads(), SystemRandom(), SystemClock())
     tasks = AsyncioTasks(1)
     throttle = Throttle(SystemClock(), SystemThreads(), 0)
     resources = SystemResources(here)

@@ -32,6 +32,7 @@ from rucket.recovery.verify import no_progress
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.rebuilding import is_replayable_from
 from rucket.store.small_documents import DocumentFormat
+from rucket.store.space_budget import Purpose, SpaceBudget
 from rucket.store.wal.reader import log_extent
 
 if TYPE_CHECKING:
@@ -165,7 +166,8 @@ class IndexRepair:
 
     def _local_blocker(self) -> str:
         size_bytes = Path(self._directory.index).stat().st_size
-        if self._disk.free_bytes(posixpath.dirname(self._directory.index)) < size_bytes:
+        budget = SpaceBudget.measure(self._disk, posixpath.dirname(self._directory.index))
+        if not budget.allows(Purpose.RECOVERY, size_bytes):
             return f"the rebuild needs {size_bytes} bytes of free space in {self._directory.root}"
         if self._can_restore_from_peers() or can_build_index(self._directory, self._disk):
             return ""

@@ -17,11 +17,9 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import DeliveryFailedError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from pathlib import Path
 
-RESERVED_BYTES: Final = 16 * 1024 * 1024
-"""Disk space reserved for auditing configuration changes. Request records cannot use it."""
 
 _LOCK_TIMEOUT_S: Final = 5.0
 _LOCK_POLL_S: Final = 0.005
@@ -35,9 +33,18 @@ class AuditFile:
         size_bytes_max: the size at which the file is rotated, or 0 to disable rotation. Rotated
             files are numbered, starting with ``PATH.00000001``.
         retained_count: the number of rotated files to keep. 0 keeps all of them.
+        allows_requests: see `rucket.store.space_budget.allows_request_records`.
     """
 
-    def __init__(self, path: Path, size_bytes_max: int = 0, retained_count: int = 0) -> None:
+    def __init__(
+        self,
+        path: Path,
+        size_bytes_max: int = 0,
+        retained_count: int = 0,
+        *,
+        allows_requests: Callable[[int, int, int], bool],
+    ) -> None:
+        self._allows_requests = allows_requests
         self._path = path
         self._size_bytes_max = size_bytes_max
         self._retained_count = retained_count
@@ -57,7 +64,8 @@ class AuditFile:
     def _append(self, descriptor: int, data: bytes, *, are_changes: bool) -> None:
         if not are_changes:
             space = os.fstatvfs(descriptor)
-            if space.f_blocks and space.f_bavail * space.f_frsize < RESERVED_BYTES + len(data):
+            unit = space.f_frsize
+            if not self._allows_requests(space.f_bavail * unit, space.f_blocks * unit, len(data)):
                 raise OSError(
                     "cannot write request records, because the disk is almost full. The "
                     "remaining space is reserved for audit records of configuration changes"

@@ -15,6 +15,7 @@ from typing_extensions import override
 
 from rucket.disk.direct_writes import PageBuffers
 from rucket.disk.os_file import OsFile, device_errors
+from rucket.disk.physical_disks import DiskTopology
 from rucket.disk.read_buffers import ReadBuffers
 from rucket.disk.temporary_files import TemporaryFile, list_and_clean
 from rucket.model.errors import DeviceError
@@ -165,3 +166,10 @@ class OsDisk(Disk):
             status = os.statvfs(path)
             reserved_blocks = status.f_bfree - status.f_bavail
             return (status.f_blocks - reserved_blocks) * status.f_frsize
+
+    @override
+    def file_system_of(self, path: str) -> str | None:
+        try:
+            return DiskTopology().space_of(os.stat(path).st_dev, os.path.realpath(path))
+        except OSError:
+            return None

@@ -103,6 +103,18 @@ class DiskTopology:
             return frozenset({f"zfs {source.partition('/')[0]}"})
         return frozenset({f"{kind} {name}".strip()})
 
+    def space_of(self, number: int, path: str) -> str | None:
+        """Returns a key for the free space of a file system, or None for a container's layer.
+
+        Partitions have separate space. The subvolumes of btrfs and the datasets of ZFS share space.
+        """
+        kind, source = self._mount_of(Path(path))
+        if kind == "btrfs":
+            return f"btrfs {source}"
+        if kind == "zfs":
+            return f"zfs {source.partition('/')[0]}"
+        return None if kind in _LAYER_TYPES else f"{os.major(number)}:{os.minor(number)}"
+
     def _whole_disks(self, block: Path) -> frozenset[str]:
         block = block.resolve()
         if (block / "partition").exists():

@@ -205,3 +205,7 @@ class Disk(Protocol):
             FileNotFoundError: the directory does not exist.
         """
         ...
+
+    def file_system_of(self, path: str) -> str | None:
+        """Returns a key that is equal for paths that share their free space, or None if unknown."""
+        ...

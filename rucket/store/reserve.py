@@ -89,12 +89,12 @@ class Reserve:
         budget = self._measure()
         size_bytes = budget.reserve_bytes
         if not self._file_exists():
-            if budget.free_bytes < 2 * size_bytes:
+            if not budget.allows(Purpose.RECOVERY, 2 * size_bytes):
                 return False
             self._create_file(size_bytes)
             self._is_allocated = True
             return budget.allows(Purpose.METADATA, size_bytes)
-        if not self._is_allocated and budget.free_bytes >= size_bytes:
+        if not self._is_allocated and budget.allows(Purpose.RECOVERY, size_bytes):
             self._allocate_existing_file(size_bytes)
             self._is_allocated = True
             budget = self._measure()
@@ -120,7 +120,7 @@ class Reserve:
     def is_used_up(self) -> bool:
         """Returns whether deletes have used the reserve file and half of the space that it held."""
         budget = SpaceBudget.measure(self._disk, self._directory)
-        return budget.free_bytes < budget.reserve_bytes // 2 and not self._file_exists()
+        return budget.is_reserve_low and not self._file_exists()
 
     def _file_exists(self) -> bool:
         try:

@@ -10,6 +10,8 @@ clients need. Each purpose therefore leaves a different amount free::
     DATA          2 reserves
     METADATA      1 reserve
     FREEING       a quarter of a reserve
+    AUDIT         16 MiB
+    RECOVERY      nothing
     deletes       nothing, and they may also use the reserve file (`rucket.store.reserve`)
 
 The budget also sizes the files that hold no live data, so that they follow the size of the disk.
@@ -19,13 +21,15 @@ from __future__ import annotations
 
 import enum
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import StorageFullError
 from rucket.model.messages.node_space import advertised_bytes
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
     from rucket.ports.disk import Disk
 
 RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -46,6 +50,10 @@ class Purpose(enum.Enum):
     this share may amount to.
     """
 
+    RECOVERY = 0.0, 0.0, 0
+    """A rebuilt or copied index, and the reserve file. A full server may depend on each of them."""
+    AUDIT = 0.0, 1.0, 16 << 20
+    """Audit records of requests, which leave space for the records of configuration changes."""
     FREEING = 0.25, 0.0, 0
     """Checkpoints, which allow the log to be trimmed."""
     METADATA = 1.0, 0.0, 0
@@ -60,17 +68,22 @@ class Purpose(enum.Enum):
     """Refetching, re-encoding, and the log that is kept for an absent consumer."""
 
 
+_MAY_USE_HELD_SPACE: Final = (Purpose.RECOVERY, Purpose.FREEING)
+
+
 @dataclass(frozen=True, slots=True)
 class SpaceBudget:
     """The budget of a file system at one moment.
 
     Attributes:
         held_bytes: Free space that is kept for the next checkpoint of the index.
+        identify: Returns the result of `Disk.file_system_of`, which few callers need.
     """
 
     free_bytes: int
     capacity_bytes: int
     held_bytes: int = 0
+    identify: Callable[[], str | None] = field(default=lambda: None, compare=False, repr=False)
 
     @classmethod
     def measure(cls, disk: Disk, path: str) -> SpaceBudget:
@@ -80,20 +93,31 @@ class SpaceBudget:
             FileNotFoundError: The directory does not exist.
             DeviceError: The free space cannot be determined.
         """
-        return cls(disk.free_bytes(path), disk.capacity_bytes(path))
+        return cls(
+            disk.free_bytes(path),
+            disk.capacity_bytes(path),
+            identify=lambda: disk.file_system_of(path),
+        )
 
     @classmethod
     def of_usage(cls, used_bytes: int, size_bytes: int) -> SpaceBudget:
         """Returns the budget of a file system that another process has measured."""
         return cls(size_bytes - used_bytes, size_bytes)
 
-    def beside(self, data_directory: SpaceBudget) -> SpaceBudget:
-        """Returns this budget with the data directory's held space, if they may share a disk.
+    def beside(
+        self, data_directory: SpaceBudget, devices: Iterable[SpaceBudget] = ()
+    ) -> SpaceBudget:
+        """Returns this budget with the data directory's held space, if they share a file system.
 
-        Disks of the same size count as shared. This also covers the disks of similar peers, which
-        have the same index. The size of a copy-on-write file system varies slightly.
+        A file system that cannot be identified counts as shared. This call blocks.
+
+        Args:
+            devices: The local devices, if this budget is the total of a node. Peers have the same
+                index, and are assumed to arrange their disks like this node.
         """
-        is_shared = math.isclose(self.capacity_bytes, data_directory.capacity_bytes, rel_tol=0.01)
+        own = data_directory.identify()
+        others = {each.identify() for each in devices} or {self.identify()}
+        is_shared = own is None or bool(others & {own, None})
         return replace(self, held_bytes=data_directory.held_bytes) if is_shared else self
 
     @property
@@ -113,12 +137,21 @@ class SpaceBudget:
         """Whether clients are about to be refused, so that space must be reclaimed early."""
         return self.available_bytes(Purpose.DATA) < 2 * self.reserve_bytes
 
+    @property
+    def is_reserve_low(self) -> bool:
+        """Whether less than half of the space for deletes remains."""
+        return self.free_bytes < self.reserve_bytes // 2
+
     def available_bytes(self, purpose: Purpose) -> int:
         """Returns the space that a purpose may use. It is negative if the limit is exceeded."""
         reserve_count, share, share_bytes_max = purpose.value
         share_bytes = min(share * self.capacity_bytes, share_bytes_max)
         kept_bytes = int(reserve_count * self.reserve_bytes + share_bytes)
-        return self.free_bytes - kept_bytes - (0 if purpose is Purpose.FREEING else self.held_bytes)
+        return (
+            self.free_bytes
+            - kept_bytes
+            - (0 if purpose in _MAY_USE_HELD_SPACE else self.held_bytes)
+        )
 
     def allows(self, purpose: Purpose, size_bytes: int = 0) -> bool:
         """Returns whether a purpose may write `size_bytes`."""
@@ -132,6 +165,12 @@ class SpaceBudget:
         """
         affordable_bytes = log_bytes + self.available_bytes(Purpose.BACKGROUND)
         return max(self.capacity_bytes // 32, min(self.capacity_bytes // 4, affordable_bytes))
+
+
+def allows_request_records(free_bytes: int, capacity_bytes: int, size_bytes: int) -> bool:
+    """Returns whether audit records of requests fit. Some file systems report no capacity."""
+    budget = SpaceBudget(free_bytes, capacity_bytes)
+    return not capacity_bytes or budget.allows(Purpose.AUDIT, size_bytes)
 
 
 def leaves_replica_headroom(free_bytes: int, size_bytes: int) -> bool:

@@ -123,6 +123,10 @@ class BreakableDisk:
         """See `Disk.supports_sparse_records`."""
         return self._disk.supports_sparse_records(directory)
 
+    def file_system_of(self, path: str) -> str | None:
+        """See `Disk.file_system_of`."""
+        return self._disk.file_system_of(path)
+
     def capacity_bytes(self, path: str) -> int:
         """See `Disk.capacity_bytes`."""
         self.check(path)

@@ -439,6 +439,10 @@ class SimulatedDisk:
         """See `Disk.supports_sparse_records`."""
         return True
 
+    def file_system_of(self, path: str) -> str | None:  # noqa: ARG002
+        """See `Disk.file_system_of`."""
+        return "device"
+
     def capacity_bytes(self, path: str) -> int:
         """See `Disk.capacity_bytes`."""
         self.begin(f"capacity of {path}")

@@ -93,6 +93,7 @@ class SyncWatcher:
         self.remove = disk.remove
         self.modified_ms = disk.modified_ms
         self.free_bytes = disk.free_bytes
+        self.file_system_of = disk.file_system_of
 
     def create(self, path: str) -> File:
         """See `Disk.create`."""

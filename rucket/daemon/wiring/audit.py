@@ -11,6 +11,7 @@ from rucket.net.notifications.webhook import Webhook, WebhookTarget
 from rucket.observe.metrics.audit_metrics import AuditMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.audit.request_queue import RequestQueue
+from rucket.store.space_budget import allows_request_records
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -43,7 +44,12 @@ def open_audit_sinks(settings: Settings) -> dict[str, AuditSink]:
     audit = settings.audit
     sinks: dict[str, AuditSink] = {}
     if audit.file is not None:
-        sinks["file"] = AuditFile(audit.file, audit.file_size_bytes_max, audit.rotated_files_max)
+        sinks["file"] = AuditFile(
+            audit.file,
+            audit.file_size_bytes_max,
+            audit.rotated_files_max,
+            allows_requests=allows_request_records,
+        )
     if url := audit.url.get_secret_value():
         target = WebhookTarget(url, audit.secret.get_secret_value(), audit.timeout_s, "", "")
         sinks["webhook"] = AuditWebhook(Webhook(target))

@@ -19,7 +19,7 @@ from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
@@ -89,14 +89,20 @@ def data_directory_budget(
 
 
 def hold_checkpoint_space(
-    settings: Settings, resources: JobResources, device: SpaceBudget
+    settings: Settings,
+    resources: JobResources,
+    device: SpaceBudget,
+    local_devices: Callable[[], Mapping[int, SpaceBudget]] = dict,
 ) -> SpaceBudget:
-    """Returns a device's budget with the space that the next checkpoint needs. This call blocks."""
+    """Returns a device's budget with the space that the next checkpoint needs. This call blocks.
+
+    For the total of a node, pass `local_devices` (`SpaceBudget.beside`).
+    """
     if device.allows(Purpose.BACKGROUND, device.capacity_bytes // 2):
         return device  # An index that is stored on this disk is smaller than the free space.
     measure = data_directory_budget(settings, resources.disk, resources.index_size_bytes)
     try:
-        return device.beside(measure())
+        return device.beside(measure(), local_devices().values())
     except (OperatingError, FileNotFoundError):
         return device  # The node reports a failed data directory.
 

@@ -218,7 +218,9 @@ def _build_reencoding(
         ports.context.clock,
         cluster.out_after_s if machine is None else min(cluster.out_after_s, MACHINE_DELAY_S),
         usage,
-        partial(hold_checkpoint_space, settings, resources),
+        partial(
+            hold_checkpoint_space, settings, resources, local_devices=ports.devices.blobs.budgets
+        ),
         None if machine is None else machine.has_all_disks,
     )
     awaits_disks = bool if machine is None else machine.awaits_disks

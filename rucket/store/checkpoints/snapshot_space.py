@@ -39,11 +39,11 @@ def guard_space(
     usage = index.disk_usage()
     if usage is None:
         return pace
-    free_bytes = disk.free_bytes(destination)
-    if free_bytes < usage.rows_bytes:
+    available_bytes = SpaceBudget.measure(disk, destination).available_bytes(Purpose.RECOVERY)
+    if available_bytes < usage.rows_bytes:
         raise StorageFullError(
             f"a copy of the index needs about {usage.rows_bytes:,} bytes in {destination}, but "
-            f"only {free_bytes:,} bytes are free. Free up or add disk space"
+            f"only {available_bytes:,} bytes are free. Free up or add disk space"
         )
     directory = posixpath.dirname(usage.wal_path)
     initial_wal_bytes = _size_bytes(disk, usage.wal_path)

@@ -68,6 +68,10 @@ class VolumeDisk(BreakableDisk):
         free_bytes = super().free_bytes(path)
         return self._volume.free_bytes() if self._volume.limits(path) else free_bytes
 
+    def file_system_of(self, path):
+        """See `Disk.file_system_of`."""
+        return "volume" if self._volume.limits(path) else super().file_system_of(path)
+
     def capacity_bytes(self, path):
         """See `Disk.capacity_bytes`."""
         capacity_bytes = super().capacity_bytes(path)

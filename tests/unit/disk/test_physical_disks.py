@@ -95,3 +95,12 @@ def test_only_the_setting_separates_directories_of_one_disk(tmp_path, is_assumed
     storage = StorageSettings(assume_separate_disks=is_assumed)
     keys = device_disks([str(tmp_path / "a"), str(tmp_path / "b")], storage)
     assert len(set(keys.values())) == count
+
+
+def test_datasets_and_subvolumes_share_free_space_but_partitions_do_not(topology):
+    def space(major, minor, path):
+        return topology.space_of(os.makedev(major, minor), path)
+
+    assert space(0, 50, "/tank/a") == space(0, 51, "/tank/b")
+    assert space(0, 40, "/mnt/pool a") == space(0, 41, "/mnt/pool a/subvolume")
+    assert space(8, 1, "/a") == space(8, 1, "/b") != space(8, 2, "/c")

@@ -8,6 +8,7 @@ from rucket.cluster.refetch_space import RefetchSpace
 from rucket.model.jobs.holds import HeldError
 from rucket.store.log_cursors import BacklogLimit
 from rucket.store.space_budget import Purpose, SpaceBudget
+from tests.support.syntax_trees import modules_mentioning
 from tests.unit.fakes import FakeClock
 
 MIB, GIB = 1024**2, 1024**3
@@ -23,9 +24,9 @@ def test_background_work_stops_before_clients_and_clients_before_checkpoints(cap
     assert limits[2] - limits[0] >= capacity_bytes // 7
 
 
-def test_only_work_that_frees_space_may_use_the_space_of_the_next_checkpoint():
+def test_only_recovery_and_work_that_frees_space_may_use_the_space_of_the_next_checkpoint():
     budget = SpaceBudget(300 * MIB, GIB, held_bytes=290 * MIB)
-    assert [each for each in Purpose if budget.allows(each)] == [Purpose.FREEING]
+    assert [each for each in Purpose if budget.allows(each)] == [Purpose.RECOVERY, Purpose.FREEING]
 
 
 @pytest.mark.parametrize(
@@ -43,7 +44,10 @@ def test_the_backlog_for_an_absent_peer_follows_the_disk(budget, expected_bytes)
 
 
 def refetch_space(*free_mib, data_directory=EMPTY):
-    devices = {number: SpaceBudget(free * MIB, GIB) for number, free in enumerate(free_mib)}
+    devices = {
+        number: SpaceBudget(free * MIB, GIB, identify=lambda: "blobs")
+        for number, free in enumerate(free_mib)
+    }
     return RefetchSpace(lambda _: devices, lambda: data_directory, None, FakeClock())
 
 
@@ -71,5 +75,20 @@ def test_a_refetched_object_must_fit_beside_the_next_checkpoint_on_a_shared_disk
     shared = SpaceBudget(600 * MIB, GIB, held_bytes=300 * MIB)
     with pytest.raises(HeldError):
         refetch_space(600, data_directory=shared).claim("STANDARD", 300 * MIB, 0)
-    separate = SpaceBudget(600 * MIB, 2 * GIB, held_bytes=300 * MIB)
+    separate = SpaceBudget(600 * MIB, GIB, held_bytes=300 * MIB, identify=lambda: "data")
     assert refetch_space(600, data_directory=separate).claim("STANDARD", 300 * MIB, 0) is None
+
+
+@pytest.mark.parametrize(
+    ("file_systems", "held_bytes"),
+    [(["a", "b"], 0), (["a", "data"], MIB), ([None], MIB), ([], MIB)],
+)
+def test_a_node_holds_checkpoint_space_if_any_device_may_share_it(file_systems, held_bytes):
+    devices = [SpaceBudget(GIB, GIB, identify=lambda key=key: key) for key in file_systems]
+    data_directory = SpaceBudget(GIB, GIB, MIB, lambda: "data")
+    assert SpaceBudget.of_usage(0, 2 * GIB).beside(data_directory, devices).held_bytes == held_bytes
+
+
+def test_only_the_budget_and_the_device_report_read_the_free_space():
+    readers = {name for name, _ in modules_mentioning(r"\.free_bytes\(")}
+    assert readers == {"store/space_budget.py", "devices/node_devices.py"}

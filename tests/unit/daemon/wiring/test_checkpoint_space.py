@@ -29,6 +29,7 @@ class SmallDisk(OsDisk):
         super().__init__()
         self.free_bytes = lambda _: free_bytes
         self.capacity_bytes = lambda _: GIB
+        self.file_system_of = lambda _: "data"
 
 
 @pytest.fixture
@@ -40,9 +41,9 @@ def resources(index_bytes):
     return SimpleNamespace(disk=SmallDisk(300 * MIB), index_size_bytes=lambda: index_bytes)
 
 
-@pytest.mark.parametrize(("device_bytes", "has_space"), [(GIB, False), (2 * GIB, True)])
-def test_repair_leaves_the_space_only_on_a_shared_disk(settings, device_bytes, has_space):
-    budgets = {0: SpaceBudget(300 * MIB, device_bytes)}
+@pytest.mark.parametrize(("file_system", "has_space"), [("data", False), ("other", True)])
+def test_repair_leaves_the_space_only_on_a_shared_disk(settings, file_system, has_space):
+    budgets = {0: SpaceBudget(300 * MIB, GIB, identify=lambda: file_system)}
     local = SimpleNamespace(budgets=lambda: budgets, lost_devices=frozenset)
     assert (_repair_space_bytes(settings, resources(200 * MIB), local) > 0) == has_space
 

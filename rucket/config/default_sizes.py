@@ -32,6 +32,9 @@ _BYTES_PER_REQUEST: Final = 2 * _MIB
 
 _REQUESTS_MIN: Final = 64
 
+_BYTES_PER_TRANSFER: Final = 19 * _MIB
+"""A rebuild holds the stripes that it has read ahead and the fragments that it has computed."""
+
 
 def default_workers(node_count: int = 1) -> int:
     """Returns one worker for each usable core, if there is enough memory for that many."""
@@ -58,9 +61,21 @@ class MemoryShare(NamedTuple):
         share_bytes = self._worker_bytes() / _BUFFER_DIVISOR
         return max(_BUFFER_BYTES_MIN, int(min(usual_bytes, share_bytes)) // _MIB * _MIB)
 
+    def _needed_bytes(self) -> int:
+        return self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
+
+    def background_transfers(self, usual_count: int) -> int:
+        """Returns how many blobs a node may repair or re-encode at once.
+
+        The transfers may use a quarter of the memory above the minimum. A single repair does not
+        read ahead, so it needs much less memory.
+        """
+        spare_bytes = (read_limits().memory_bytes - self._needed_bytes()) / self.node_count
+        return max(1, int(min(usual_count, spare_bytes / _BUFFER_DIVISOR / _BYTES_PER_TRANSFER)))
+
     def describe_shortage(self) -> str:
         """Returns a sentence if the limit cannot hold the processes with their smallest buffers."""
-        needed_bytes = self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
+        needed_bytes = self._needed_bytes()
         if (limit_bytes := read_limits().memory_bytes) >= needed_bytes:
             return ""
         return (

@@ -18,9 +18,10 @@ _TRANSFERS_PER_DEVICE: Final = 4
 def build_governor(resources: JobResources, members: Members | None) -> Governor:
     """Builds the governor. The caller must spawn `Governor.run`."""
     device_count = max(1, len(resources.settings.storage.devices))
+    usual_count = min(_TRANSFERS_PER_DEVICE * device_count, CONCURRENCY_MAX)
     return Governor(
         resources.create_tasks(POLL_CONCURRENCY),
         resources.host.clock,
         resources.client_latencies(members),
-        min(_TRANSFERS_PER_DEVICE * device_count, CONCURRENCY_MAX),
+        resources.settings.server.memory_share.background_transfers(usual_count),
     )

@@ -19,6 +19,8 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rucket.model.encoding.decoders import msgpack_decoder
+
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
@@ -55,8 +57,8 @@ class Cookies:
             raw = base64.urlsafe_b64decode(text + "==")
             nonce, sealed = raw[:_NONCE_SIZE_BYTES], raw[_NONCE_SIZE_BYTES:]
             packed = self._cipher.decrypt(nonce, sealed, purpose.encode())
-            expires_ms, value = msgspec.msgpack.decode(packed, type=tuple[int, msgspec.Raw])
-            found = msgspec.msgpack.decode(value, type=kind)
+            expires_ms, value = msgpack_decoder(tuple[int, msgspec.Raw]).decode(packed)
+            found = msgpack_decoder(kind).decode(value)
         except (ValueError, InvalidTag, msgspec.DecodeError):
             return None
         return found if self._options.clock.wall_ms() < expires_ms else None

@@ -21,6 +21,7 @@ from rucket.console.assets import accepts_gzip
 from rucket.console.formatting import format_bytes
 from rucket.console.navigation import current_item, group_items
 from rucket.console.session import Session
+from rucket.model.encoding.decoders import json_decoder
 from rucket.wire.sigv4.signer import SigningCredentials
 
 if TYPE_CHECKING:
@@ -207,7 +208,7 @@ class Page:
             FormError: the body is too large or does not have that type.
         """
         try:
-            return msgspec.json.decode(await self._read_body(), type=kind)
+            return json_decoder(kind).decode(await self._read_body())
         except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
             raise FormError(f"The request is not valid: {error}.") from error
 

@@ -22,6 +22,7 @@ from rucket.console.api import ApiError
 from rucket.console.sections import PageRoute
 from rucket.console.session import LIFETIME_S_MAX
 from rucket.console.sign_in import return_url, sign_in_form, start_session
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.encoding.oauth import challenge_parameters
 from rucket.model.identifiers.session_names import session_name_of
 from rucket.ports.issuers import IssuerError
@@ -125,7 +126,7 @@ def _checked_claims(id_token: str, client: SingleSignOn, attempt: _Attempt) -> _
     """Checks that a token was issued for this sign-in. The signature is not verified here."""
     try:
         payload = base64.urlsafe_b64decode(id_token.split(".")[1] + "==")
-        claims = msgspec.json.decode(payload, type=_Claims)
+        claims = json_decoder(_Claims).decode(payload)
     except (IndexError, ValueError, msgspec.DecodeError) as error:
         raise IssuerError(f"the ID token is malformed: {error}") from error
     audiences = [claims.aud] if isinstance(claims.aud, str) else claims.aud

@@ -15,7 +15,7 @@ import msgspec
 from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
-from rucket.model.encoding.type_analysis import analyze_types
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.ports.machine import Machine, MachineView, NodeProgress, SharedDevice
 
 if TYPE_CHECKING:
@@ -54,9 +54,6 @@ class _Devices(NamedTuple):
     shared: tuple[SharedDevice, ...] = ()
 
 
-analyze_types(MachineView, NodeProgress, Readiness, _Devices)
-
-
 class SharedValue(Generic[T]):
     """A value that the processes forked after its creation share."""
 
@@ -83,7 +80,7 @@ class SharedValue(Generic[T]):
             if data == self._last[0]:
                 break
             if crc32c(data) == checksum:
-                self._last = data, msgspec.msgpack.decode(data, type=type(self._default))
+                self._last = data, msgpack_decoder(type(self._default)).decode(data)
                 break
         return self._last[1]
 

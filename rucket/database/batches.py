@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from rucket.model.encoding.crc32c import crc32c
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.model.records import UNDECODABLE
@@ -39,9 +40,9 @@ _DOCUMENT_FORMAT_VERSION: Final = 1
 _OUTLINED: Final = b"\2"
 _OUTLINE_START: Final = 5
 
-_PAYLOADS: Final = msgspec.msgpack.Decoder(tuple[int, list[bytes]])
-_ENTRIES: Final = msgspec.msgpack.Decoder(tuple[int, list[tuple[int, bytes]]])
-_CHANGES: Final = msgspec.msgpack.Decoder(tuple[int, Changes])
+_PAYLOADS: Final = msgpack_decoder(tuple[int, list[bytes]])
+_ENTRIES: Final = msgpack_decoder(tuple[int, list[tuple[int, bytes]]])
+_CHANGES: Final = msgpack_decoder(tuple[int, Changes])
 
 
 def encode_batch(

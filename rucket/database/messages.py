@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.records import UNDECODABLE
 from rucket.ports.database import Batch, Mark  # noqa: TC001 -- msgspec reads the annotations
 from rucket.ports.transport import ConnectionLostError
@@ -76,7 +77,7 @@ class Results(_Struct, frozen=True, tag=4):
 
 Message = Ping | Pong | Forward | Results
 
-_decoder: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)
+_decoder: Final[msgspec.msgpack.Decoder[Message]] = msgpack_decoder(Message)
 
 
 def encode_message(message: Message) -> bytes:

@@ -11,12 +11,11 @@ from typing_extensions import override
 
 from rucket.datadir.run_files import RunFile, repair_work_file
 from rucket.disk.os_disk import OsDisk
-from rucket.model.encoding.type_analysis import analyze_types
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
 from rucket.observe.metrics.metric_directory import DIRECTORY
 from rucket.observe.metrics.metric_memory import process_metrics
-from rucket.ports.cluster import NodeReport
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
 from rucket.store.history.bucket_size_files import BucketSizeFiles
 from rucket.store.history.sample_files import SampleFiles
@@ -31,8 +30,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 STATUS_INTERVAL_S: Final = 10.0
-
-analyze_types(NodeStatus, NodeReport, Sample, BucketSize)
 
 
 class MonitoringFiles:
@@ -125,6 +122,6 @@ class ClusterMonitoring(Monitoring):
         else:
             raise DeviceError(f"node {node} is not in the cluster")
         try:
-            return None if response is None else msgspec.json.decode(response, type=kind)
+            return None if response is None else json_decoder(kind).decode(response)
         except UNDECODABLE as error:
             raise DeviceError(f"node {node} sent invalid monitoring data: {error}") from error

@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.algorithms.health import Health
-from rucket.model.encoding.type_analysis import analyze_types
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import DeviceError, StorageFullError
 from rucket.model.records import UNDECODABLE
 from rucket.ports.cluster import NodeReport
@@ -36,8 +36,6 @@ JOBS_INTERVAL_S: Final = 1.0
 
 _REFRESH_S_MAX: Final = 3.0
 _REFRESH_POLL_S: Final = 0.01
-
-analyze_types(JobStatus, NodeReport)
 
 
 class RunFile(Generic[T]):
@@ -102,7 +100,7 @@ class RunFile(Generic[T]):
     def read(self) -> T:
         """Returns the most recently written value."""
         with suppress(DeviceError, FileNotFoundError, *UNDECODABLE):
-            return msgspec.json.decode(read_small_file(self._disk, self._path), type=self._kind)
+            return json_decoder(self._kind).decode(read_small_file(self._disk, self._path))
         return self._default
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import OperatingError, S3Error
 from rucket.model.records import UNDECODABLE
 from rucket.wire.xml.reader import parse_document
@@ -242,6 +243,6 @@ def _bucket_export(path: Path, files: dict[str, bytes]) -> BucketExport:
 
 def _decode(path: Path, name: str, content: bytes, kind: type[T]) -> T:
     try:
-        return msgspec.json.decode(content, type=kind)
+        return json_decoder(kind).decode(content)
     except UNDECODABLE as error:
         raise ArchiveError(path, f"{name!r} is damaged ({error})") from error

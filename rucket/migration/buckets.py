@@ -9,13 +9,12 @@ import json
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
 from rucket.migration.archives import Quota
 from rucket.migration.bucket_documents import CONVERSIONS, canonical, serialize
 from rucket.migration.destination import RefusedError, parse_xml
 from rucket.migration.policies import are_equal, encode, translate_bucket_policy
 from rucket.migration.report import NotImportedError, Status, conflict
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.names import check_bucket_name
 
 if TYPE_CHECKING:
@@ -163,7 +162,7 @@ class BucketImport:
                             self._import_document(item, root, is_new=is_new)
                         else:
                             item.status = Status.SKIPPED
-        quota = msgspec.json.decode(files.get("quota.json", b"{}"), type=Quota)
+        quota = json_decoder(Quota).decode(files.get("quota.json", b"{}"))
         if quota.size or quota.quota or quota.rate or quota.requests:
             with self._report.item("quota", bucket) as item:
                 self._import_quota(item, quota)

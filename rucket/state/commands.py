@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Annotated, Literal, get_args
 import msgspec
 
 from rucket.model.buckets.notifications import EventOrigin  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.entities import Entity, EntityWrite  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.errors import UnknownFormatError
 from rucket.model.formats import unknown_format
@@ -956,7 +957,7 @@ COMMAND_FORMAT_VERSION = 2
 _PREFIX = bytes([COMMAND_FORMAT_VERSION])
 
 _encoder = msgspec.msgpack.Encoder()
-_decode = msgspec.msgpack.Decoder(Command | Envelope).decode
+_decode = msgpack_decoder(Command | Envelope).decode
 _decoders: dict[int, Callable[[memoryview], Command | Envelope]] = {1: _decode, 2: _decode}
 """The decoder for each `format_version`. Versions 1 and 2 have the same encoding, but handle large
 deletions differently (`rucket.state.versions.deferred_deletions`).

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.model.names import ID_SIZE_BYTES
@@ -102,7 +103,7 @@ _NOOP_PREFIX = b"\xff"
 _OUTCOME_OFFSET = len(_PREFIX) + ID_SIZE_BYTES
 
 _encoder = msgspec.msgpack.Encoder()
-_outcome_decoder: msgspec.msgpack.Decoder[Outcome] = msgspec.msgpack.Decoder(Outcome)
+_outcome_decoder: msgspec.msgpack.Decoder[Outcome] = msgpack_decoder(Outcome)
 
 
 def encode_outcome(outcome: Outcome) -> bytes:

@@ -54,6 +54,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import msgspec
 from typing_extensions import override
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.model.records import (
@@ -125,7 +126,7 @@ class Codec(Generic[T]):
         self._legacy_decoders = dict(enumerate(legacy_decoders, ROW_FORMAT_VERSION))
         self._format_version = ROW_FORMAT_VERSION + len(legacy_decoders)
         self._prefix = bytes([self._format_version])
-        self._decoder: msgspec.msgpack.Decoder[T] = msgspec.msgpack.Decoder(record_type)
+        self._decoder: msgspec.msgpack.Decoder[T] = msgpack_decoder(record_type)
 
     def encode(self, record: T) -> bytes:
         """Encodes a record as a `format_version` byte followed by MessagePack."""

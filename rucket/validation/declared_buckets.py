@@ -24,6 +24,7 @@ from rucket.model.buckets.notifications import (
     StoredNotifications,
 )
 from rucket.model.buckets.replication import ReplicationConfiguration
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import InvalidBucketName, S3Error
 from rucket.model.invalid_field import InvalidField, invalid_field_of
 from rucket.model.names import check_bucket_name
@@ -273,7 +274,7 @@ def _from_cli_format(document: Mapping[str, Any], kind: type[T], *, strict: bool
     """
     values = _renamed(msgspec.to_builtins(document), msgspec.inspect.type_info(kind), "")
     try:
-        return msgspec.convert(values, kind, strict=strict)
+        return convert_to_type(values, kind, strict=strict)
     except msgspec.ValidationError as error:
         raise InvalidField("", str(error)) from None
 

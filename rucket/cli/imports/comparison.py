@@ -29,6 +29,7 @@ from rucket.migration.objects.comparison import (
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import PAGE_SIZE, PROBLEMS_KEPT, BucketReport, Options
 from rucket.migration.objects.source_listing import list_buckets
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 
@@ -230,7 +231,7 @@ def _read_selection(path: Path, bucket: str) -> Iterator[tuple[str, str]]:
         with path.open("rb") as file:
             for number, line in enumerate(file, 1):  # noqa: B007 -- named in the error
                 if line.strip():
-                    version = msgspec.json.decode(line, type=Difference)
+                    version = json_decoder(Difference).decode(line)
                     if version.bucket == bucket:
                         yield version.key, version.version_id
     except (OSError, ValueError, msgspec.DecodeError) as error:

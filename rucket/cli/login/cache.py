@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.records import UNDECODABLE
 
@@ -98,7 +99,7 @@ class LoginCache:
     def read(self) -> SavedLogin:
         """Returns the saved login, or an empty `SavedLogin` if the file is missing or damaged."""
         try:
-            return msgspec.json.decode(self.path.read_bytes(), type=SavedLogin)
+            return json_decoder(SavedLogin).decode(self.path.read_bytes())
         except (FileNotFoundError, *UNDECODABLE):
             return SavedLogin()
 

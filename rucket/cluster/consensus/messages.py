@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.consensus.raft_log import SnapshotMetadata  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.records import UNDECODABLE
 from rucket.ports.transport import ConnectionLostError
 
@@ -335,7 +336,7 @@ Envelope = tuple[int, Message]
 """The sender's term and the message."""
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[Envelope] = msgspec.msgpack.Decoder(Envelope)
+_decoder: msgspec.msgpack.Decoder[Envelope] = msgpack_decoder(Envelope)
 
 
 def encode_envelope(envelope: Envelope) -> bytes:

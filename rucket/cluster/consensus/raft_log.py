@@ -24,6 +24,7 @@ from rucket.cluster.consensus.entries import (
     command_count,
     members_after,
 )
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError, UnknownFormatError
 
 if TYPE_CHECKING:
@@ -137,7 +138,7 @@ _Record = (
     | _RolledBack
 )
 _encode = msgspec.msgpack.Encoder().encode
-_decoder: msgspec.msgpack.Decoder[_Record] = msgspec.msgpack.Decoder(_Record)
+_decoder: msgspec.msgpack.Decoder[_Record] = msgpack_decoder(_Record)
 
 
 class RaftLog:

@@ -16,6 +16,7 @@ import msgspec
 
 from rucket.migration.objects.listing import NULL_VERSION
 from rucket.migration.objects.views import COLUMNS, Views, decode_row
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import OperatingError
 from rucket.model.objects.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
 
@@ -72,7 +73,7 @@ SELECT key, id FROM selected WHERE NOT EXISTS
 """
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_stored: Final = msgspec.msgpack.Decoder(StoredVersion).decode
+_decode_stored: Final = msgpack_decoder(StoredVersion).decode
 
 
 class Pair(NamedTuple):

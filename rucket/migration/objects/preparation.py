@@ -8,6 +8,7 @@ import msgspec
 
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import vanished_advice
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import OperatingError
 from rucket.model.objects.imports import BucketModes, ImportControl, ImportState
 
@@ -76,7 +77,7 @@ async def check_distinct(source: SourceBucket, target: TargetBucket) -> list[str
     connection, query = source.connection, {"x-rucket-import": "", "max-keys": "0"}
     try:
         response = await connection.call("GET", source.name, query, is_brief=True)
-        state = msgspec.json.decode(response.body, type=ImportState)
+        state = json_decoder(ImportState).decode(response.body)
     except RejectedError as error:
         warning = (
             f"The source is a Rucket server too. Check that {connection.url} does not route to the "

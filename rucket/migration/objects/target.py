@@ -12,6 +12,7 @@ import msgspec
 
 from rucket.migration.objects.connection import RejectedError, Stream
 from rucket.migration.objects.listing import bare_etag
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import OperatingError
 from rucket.model.objects.imports import (
     ChangeResult,
@@ -180,7 +181,7 @@ class TargetBucket:
 
     def _decode(self, response: PeerResponse, kind: type[T]) -> T:
         try:
-            return msgspec.json.decode(response.body, type=kind)
+            return json_decoder(kind).decode(response.body)
         except (msgspec.DecodeError, UnicodeError) as error:
             raise OperatingError(
                 f"{self.connection.url} does not support object imports. Check that --endpoint "

@@ -16,6 +16,7 @@ from typing import Annotated, Literal, TypeVar
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.records import UNDECODABLE, BucketInfo
 
@@ -420,7 +421,7 @@ def _decode(kind: type[T], stored: bytes) -> T:
         found = stored[0] if stored else 0
         raise UnknownFormatError(f"a {kind.__name__}", found, CONFIGURATION_FORMAT_VERSION)
     try:
-        return msgspec.msgpack.decode(stored[1:], type=kind)
+        return msgpack_decoder(kind).decode(stored[1:])
     except UNDECODABLE as error:
         raise CorruptionError(f"a {kind.__name__}", str(error)) from error
 

@@ -22,6 +22,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.messages.link_frames import Lane
 from rucket.model.messages.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMessageError
 from rucket.model.names import ID_SIZE_BYTES
@@ -159,8 +160,8 @@ class Closing(_Header, frozen=True, tag=8):
 ClientMessage: TypeAlias = Ping | StoreBatch | StorePiece | CancelUpload | Read | KeepAlive
 ServerMessage: TypeAlias = Reply | KeepAlive | Closing
 
-FROM_CLIENT: Final[msgspec.msgpack.Decoder[ClientMessage]] = msgspec.msgpack.Decoder(ClientMessage)
-FROM_SERVER: Final[msgspec.msgpack.Decoder[ServerMessage]] = msgspec.msgpack.Decoder(ServerMessage)
+FROM_CLIENT: Final[msgspec.msgpack.Decoder[ClientMessage]] = msgpack_decoder(ClientMessage)
+FROM_SERVER: Final[msgspec.msgpack.Decoder[ServerMessage]] = msgpack_decoder(ServerMessage)
 
 
 def encode_header(header: ClientMessage | ServerMessage) -> bytes:

@@ -24,6 +24,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from rucket.model.encoding.crc32c import crc32c
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.grant_order import GrantOrder, PendingChanges, PendingSummary  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
@@ -364,7 +365,7 @@ def decode_message(data: Buffer, kind: type[T]) -> T:
     """
     plain = _unpack(data, MESSAGE_SIZE_BYTES_MAX)
     try:
-        return msgspec.msgpack.decode(plain, type=kind)
+        return msgpack_decoder(kind).decode(plain)
     except UNDECODABLE as error:
         raise MalformedMessageError(str(error)) from error
 

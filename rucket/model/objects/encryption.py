@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.model.records import UNDECODABLE, Id, Record, Stream
@@ -71,7 +72,7 @@ SSE_C: Final = "customer"
 """The client sends the key with every request, and the server never stores it."""
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[EncryptionRecord] = msgspec.msgpack.Decoder(EncryptionRecord)
+_decoder: msgspec.msgpack.Decoder[EncryptionRecord] = msgpack_decoder(EncryptionRecord)
 
 
 def encode_encryption_record(record: EncryptionRecord) -> bytes:

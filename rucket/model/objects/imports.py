@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.records import Checksum, Retention, SizeBytes  # noqa: TC001 -- read by msgspec
 
 if TYPE_CHECKING:
@@ -188,7 +189,7 @@ class StoredVersions(msgspec.Struct, frozen=True):
 
 
 _NO_IMPORT: Final = ImportState()
-_decode_state: Final = lru_cache(maxsize=256)(msgspec.json.Decoder(ImportState).decode)
+_decode_state: Final = lru_cache(maxsize=256)(json_decoder(ImportState).decode)
 
 
 def import_of(bucket: BucketInfo) -> ImportState:

@@ -38,7 +38,7 @@ from typing_extensions import override
 from rucket.model.algorithms.health import HEARTBEAT_S, FailureDetector, Health
 from rucket.model.algorithms.liveness import is_dead, proves_death
 from rucket.model.encoding.crc32c import crc32c
-from rucket.model.encoding.type_analysis import analyze_types
+from rucket.model.encoding.decoders import json_decoder, msgpack_decoder
 from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.messages.group_messages import (
     decode_bulk_read,
@@ -115,8 +115,6 @@ WAIT_S_MAX: Final = 1.0
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
 
-
-analyze_types(BlobHead, JobStatus, LogEntry, NodeReport)
 
 _logger = logging.getLogger(__name__)
 
@@ -522,7 +520,7 @@ class ReplicaClient(BlobPeer):
             if response.status != HTTPStatus.OK:
                 raise self._peer_error(response)
             try:
-                heads = msgspec.msgpack.decode(response.body, type=list[BlobHead | None])
+                heads = msgpack_decoder(list[BlobHead | None]).decode(response.body)
             except UNDECODABLE as error:
                 raise DeviceError(f"node {self.name} sent invalid blob headers: {error}") from error
             if len(heads) != len(batch):
@@ -587,7 +585,7 @@ class ReplicaClient(BlobPeer):
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         try:
-            return msgspec.json.decode(response.body, type=NodeReport)
+            return json_decoder(NodeReport).decode(response.body)
         except UNDECODABLE as error:
             raise DeviceError(f"node {self.name} sent an invalid report: {error}") from error
 
@@ -619,7 +617,7 @@ class ReplicaClient(BlobPeer):
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         try:
-            entries = msgspec.msgpack.decode(response.body, type=list[LogEntry])
+            entries = msgpack_decoder(list[LogEntry]).decode(response.body)
         except msgspec.DecodeError as error:
             raise DeviceError(f"node {self.name} sent invalid log records: {error}") from error
         if not entries or entries[0].sequence_number != after + 1:
@@ -631,7 +629,7 @@ class ReplicaClient(BlobPeer):
         response = self._send_request("GET", "/jobs")
         try:
             if response.status == HTTPStatus.OK:
-                return msgspec.json.decode(response.body, type=tuple[JobStatus, ...])
+                return json_decoder(tuple[JobStatus, ...]).decode(response.body)
         except UNDECODABLE as error:
             raise DeviceError(f"node {self.name} sent an invalid job status") from error
         raise self._peer_error(response)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import msgspec
 from typing_extensions import override
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import (
     CommitUnknownError,
     DeviceError,
@@ -277,7 +278,7 @@ class RemoteCommits(Commits, Cluster):
         elif kind == ResponseKind.DATABASE_UNAVAILABLE:
             promise.set_exception(DatabaseUnavailableError(str(payload, "utf-8")))
         elif kind == ResponseKind.REGION:
-            promise.set_result(msgspec.msgpack.decode(payload, type=ClusterView))
+            promise.set_result(msgpack_decoder(ClusterView).decode(payload))
         elif kind in {ResponseKind.READY, ResponseKind.SYNCED}:
             promise.set_result(None)
         else:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -41,7 +43,7 @@ def refused_count(response: bytes) -> int:
     Returns 0 if the response does not include that number.
     """
     try:
-        return int(msgspec.json.decode(response, type=_Response).partial_success.rejected_spans)
+        return int(json_decoder(_Response).decode(response).partial_success.rejected_spans)
     except (ValueError, RecursionError):
         return 0
 

@@ -22,6 +22,7 @@ from rucket.database.binding import CANCEL_ADVICE, ID_SIZE_BYTES, require_owner,
 from rucket.database.history import require_active
 from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.model import layout
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import KeyRange, Status
 from rucket.recovery.database import contents
@@ -136,7 +137,7 @@ def _exchange_reports(node: StoppedNode, mark: Mark, report: NodeReport) -> dict
     if not node.database.load(mark.cluster_id, {key: (msgspec.msgpack.encode(report), b"")}):
         raise DatabaseChangedError
     _, (rows,) = node.database.scan([_REPORTS])
-    return {row[0][1:].decode(): msgspec.msgpack.decode(row[1], type=NodeReport) for row in rows}
+    return {row[0][1:].decode(): msgpack_decoder(NodeReport).decode(row[1]) for row in rows}
 
 
 def next_nodes(name: str, reports: dict[str, NodeReport]) -> list[str]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidArgument
 from rucket.model.identifiers.imported_ids import is_imported_from, modified_ms
 from rucket.model.identifiers.version_ids import version_id_of
@@ -48,7 +49,7 @@ async def stored_versions(
 
 def _parse_token(text: str) -> tuple[str, VersionName]:
     try:
-        return msgspec.msgpack.decode(base64.urlsafe_b64decode(text), type=tuple[str, VersionName])
+        return msgpack_decoder(tuple[str, VersionName]).decode(base64.urlsafe_b64decode(text))
     except (*UNDECODABLE, ValueError) as error:
         message = "The token is invalid. Use the value of `next` from the previous page."
         raise InvalidArgument(message, ArgumentName="after") from error

@@ -22,6 +22,7 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
     find_configuration,
 )
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import (
     AccessControlListNotSupported,
     AccessDenied,
@@ -230,7 +231,7 @@ def configurations_of_new_bucket(
         grants = canned_acl(acl.canned, owner_id, owner_id).grants if acl.canned else acl.grants
         found[ACL] = encode_configuration(AccessControlList(grants=grants))
     if ownership:
-        rule = msgspec.convert({"ObjectOwnership": ownership}, OwnershipRule)
+        rule = convert_to_type({"ObjectOwnership": ownership}, OwnershipRule)
         found[OWNERSHIP] = encode_configuration(OwnershipControls(rule=(rule,)))
     if is_locked:
         found[OBJECT_LOCK] = encode_configuration(ObjectLockConfiguration())

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidArgument
 from rucket.model.records import UNDECODABLE, Hlc, Record, VersionName
 from rucket.ports.index import Table
@@ -63,7 +64,7 @@ def parse_cursor(token: str) -> Cursor:
         InvalidArgument: The token is malformed.
     """
     try:
-        return msgspec.msgpack.decode(base64.urlsafe_b64decode(token + "=="), type=Cursor)
+        return msgpack_decoder(Cursor).decode(base64.urlsafe_b64decode(token + "=="))
     except (ValueError, *UNDECODABLE) as error:
         raise InvalidArgument(
             "The token is invalid. Use the token from the previous response, or start again.",

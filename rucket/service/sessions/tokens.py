@@ -21,6 +21,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidToken, PackedPolicyTooLarge
 from rucket.model.records import UNDECODABLE, Record
 
@@ -134,7 +135,7 @@ class SealedSession(NamedTuple):
     secret_access_key: str
 
 
-_DECODER: Final = msgspec.msgpack.Decoder(SessionClaims)
+_DECODER: Final = msgpack_decoder(SessionClaims)
 
 
 def new_access_key_id(random: Random) -> str:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import AccessDenied, InvalidIdentityToken, ValidationError
 from rucket.service.authorization.decision import Decision, Reason, enforce
 from rucket.service.authorization.trust_policy import authorize_web_identity
@@ -221,7 +222,7 @@ def _condition_claims(claims: dict[str, Any]) -> tuple[tuple[str, tuple[str, ...
 def _with_tags_of(claims: dict[str, Any], request: SessionRequest) -> SessionRequest:
     """Adds the session tags and the source identity that the issuer has put into the token."""
     try:
-        tags = msgspec.convert(claims.get(_TAGS_CLAIM, {}), _TagsClaim)
+        tags = convert_to_type(claims.get(_TAGS_CLAIM, {}), _TagsClaim)
         return replace(
             request,
             tags=tuple(
@@ -229,7 +230,7 @@ def _with_tags_of(claims: dict[str, Any], request: SessionRequest) -> SessionReq
                 for key, value in tags.principal_tags.items()
             ),
             transitive_keys=tags.transitive_tag_keys,
-            source_identity=msgspec.convert(claims.get(_SOURCE_IDENTITY_CLAIM, ""), str),
+            source_identity=convert_to_type(claims.get(_SOURCE_IDENTITY_CLAIM, ""), str),
         )
     except (msgspec.ValidationError, ValidationError) as error:
         raise InvalidIdentityToken(

@@ -10,8 +10,7 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import ExpiredTokenException, InvalidIdentityToken
 from rucket.model.records import UNDECODABLE
 from rucket.ports.issuers import IssuerError
@@ -54,7 +53,7 @@ def parse_key_set(document: bytes) -> list[PublicKey]:
         IssuerError: The document is not a key set, or has too many keys.
     """
     try:
-        entries = msgspec.json.decode(document, type=dict[str, Any]).get("keys")
+        entries = json_decoder(dict[str, Any]).decode(document).get("keys")
     except (*UNDECODABLE, RecursionError):
         entries = None
     if not isinstance(entries, list) or len(entries) > _KEYS_MAX:
@@ -102,7 +101,7 @@ class UnverifiedToken:
 
         try:
             parts = jwt.PyJWS().decode_complete(text, options={"verify_signature": False})
-            claims = msgspec.json.decode(parts["payload"], type=dict[str, Any])
+            claims = json_decoder(dict[str, Any]).decode(parts["payload"])
         except (jwt.PyJWTError, *UNDECODABLE, ValueError, RecursionError) as error:
             raise InvalidIdentityToken("The web identity token is not a signed JWT.") from error
         if parts["header"].get("alg") not in _ACCEPTED or "crit" in parts["header"]:

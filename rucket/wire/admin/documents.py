@@ -7,6 +7,7 @@ from typing import Final, TypeVar
 import msgspec
 from starlette.responses import Response
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import InvalidArgument
 from rucket.model.records import UNDECODABLE
 
@@ -22,7 +23,7 @@ def decode_document(body: bytes, record_type: type[T]) -> T:
         InvalidArgument: the body is not valid JSON of that type.
     """
     try:
-        return msgspec.json.decode(body, type=record_type)
+        return json_decoder(record_type).decode(body)
     except UNDECODABLE as error:
         raise InvalidArgument(f"The request body is invalid: {error}") from error
 

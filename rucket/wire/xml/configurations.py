@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from rucket.model.buckets.configurations import Configuration
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import MalformedXML, OperationNotImplemented
 from rucket.wire.xml.escaping import escape
 from rucket.wire.xml.reader import Element, parse_document
@@ -42,7 +43,7 @@ def read_configuration(body: bytes, root: str, kind: type[T]) -> T:
     """
     element = parse_document(body, root, CONFIGURATION_SIZE_BYTES_MAX)
     try:
-        return msgspec.convert(_read(element, kind), kind, strict=False)
+        return convert_to_type(_read(element, kind), kind, strict=False)
     except msgspec.ValidationError as error:
         raise MalformedXML(f"{error}") from error
 

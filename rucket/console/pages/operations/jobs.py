@@ -6,9 +6,8 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
 from rucket.console.pages.operations.job_texts import JOB_TEXTS, UNKNOWN_JOB, JobText
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.ports.jobs import JobName, JobState, JobStatus
 
 if TYPE_CHECKING:
@@ -89,7 +88,7 @@ def job_rows(jobs: Mapping[str, Any]) -> list[JobRow]:
     """Summarizes a jobs API response. The order is stable, so rows do not move."""
     instances: dict[str, list[tuple[str, JobStatus]]] = {name: [] for name in jobs["paused"]}
     for node, found in jobs["nodes"].items():
-        for status in msgspec.convert(found or [], list[JobStatus]):
+        for status in convert_to_type(found or [], list[JobStatus]):
             running = instances.setdefault(status.name, [])
             if status.state is not JobState.ELSEWHERE:
                 running.append((node, status))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.records import UNDECODABLE, Record, VersionName
 from rucket.service.geo.progress.stream_notes import STREAMS
@@ -68,7 +69,7 @@ class PendingVersion(Record, frozen=True):
         return _note_name(self.bucket_id, self.key, self.version)
 
 
-PENDING: Final = Note(STREAMS, b"pending/", packed(msgspec.msgpack.Decoder(PendingVersion)), None)
+PENDING: Final = Note(STREAMS, b"pending/", packed(msgpack_decoder(PendingVersion)), None)
 
 
 class PendingBacklog(NamedTuple):

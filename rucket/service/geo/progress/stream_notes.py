@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 import msgspec
-from msgspec.msgpack import Decoder
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.grant_order import PendingSummary  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import Hlc, Record, StreamPosition
 from rucket.service.geo.progress.full_sync import FullSync
@@ -53,19 +53,19 @@ class LaneProgress(Record, frozen=True):
     peer_grants: PendingSummary | None = None
 
 
-STATE: Final = Note(STREAMS, b"state", packed(Decoder(StreamState)), None)
+STATE: Final = Note(STREAMS, b"state", packed(msgpack_decoder(StreamState)), None)
 
-_FULL_SYNC: Final = packed(Decoder(FullSync), "the progress of a region's full sync")
+_FULL_SYNC: Final = packed(msgpack_decoder(FullSync), "the progress of a region's full sync")
 FULL_SYNC: Final = Note(STREAMS, b"filling", _FULL_SYNC, None)
 
-_LANE: Final = packed(Decoder(LaneProgress), "the progress of a region's restrictions")
+_LANE: Final = packed(msgpack_decoder(LaneProgress), "the progress of a region's restrictions")
 LANE_PROGRESS: Final = Note(STREAMS, b"restrictions", _LANE, None)
 
-SENT: Final = Note(STREAMS, b"told", packed(Decoder(dict[str, int])), None)
+SENT: Final = Note(STREAMS, b"told", packed(msgpack_decoder(dict[str, int])), None)
 """How far the other region has delivered its changes to each region (`RegionHandshake.told`)."""
 
 TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
-    STREAMS, b"targets", packed(Decoder(dict[str, int] | None)), {}
+    STREAMS, b"targets", packed(msgpack_decoder(dict[str, int] | None)), {}
 )
 """The other region's last report of its bucket replication (`RegionHandshake.replicated`)."""
 

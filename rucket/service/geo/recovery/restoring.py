@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
@@ -97,9 +98,7 @@ class RestoreProgress(Record, frozen=True):
     left_out: int = 0
 
 
-_PROGRESS: Final = Note(
-    "restore", b"progress", packed(msgspec.msgpack.Decoder(RestoreProgress)), None
-)
+_PROGRESS: Final = Note("restore", b"progress", packed(msgpack_decoder(RestoreProgress)), None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, MetadataTooLarge
 from rucket.model.identifiers.version_ids import version_id_of
@@ -68,7 +69,7 @@ async def put_metadata(request: S3Request, context: ServiceContext) -> S3Respons
     await context.index.resolve(accessible_version, request, context, "HeadObject")
     body = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     try:
-        requested = msgspec.json.decode(body, type=EditableMetadata)
+        requested = json_decoder(EditableMetadata).decode(body)
     except UNDECODABLE as error:
         raise InvalidArgument(f"The request body is invalid: {error}") from error
     headers, user_metadata = _content_headers(requested), _user_metadata(requested)

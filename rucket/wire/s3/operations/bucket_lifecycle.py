@@ -16,6 +16,7 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
     find_configuration,
 )
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import InvalidArgument, NoSuchLifecycleConfiguration
 from rucket.service.s3 import buckets
 from rucket.wire.s3.objects.object_request import bucket_of
@@ -59,7 +60,7 @@ async def put_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S
     checked = check_lifecycle(requested, bucket, context)
     size = request.headers.get(_MINIMUM_SIZE) or _DEFAULT_MINIMUM_SIZE
     try:
-        stored = msgspec.convert(
+        stored = convert_to_type(
             {"Rule": checked.rule, "TransitionDefaultMinimumObjectSize": size}, StoredLifecycle
         )
     except msgspec.ValidationError as error:

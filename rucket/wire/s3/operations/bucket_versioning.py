@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-import msgspec
-
 from rucket.model.buckets.configurations import Configuration
 from rucket.model.buckets.replication import REPLICATION
+from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import (
     IllegalVersioningConfigurationException,
     InvalidBucketState,
@@ -38,7 +37,7 @@ class _VersioningConfiguration(Configuration, frozen=True):
 async def get_bucket_versioning(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the versioning state, which is empty if versioning was never enabled."""
     bucket = bucket_of(context, request, "GetBucketVersioning")
-    configuration = msgspec.convert(
+    configuration = convert_to_type(
         {"Status": bucket.versioning} if bucket.versioning else {}, _VersioningConfiguration
     )
     return xml_response(write_configuration(configuration, _ROOT))

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import IncompleteBody, InvalidRequest
 from rucket.model.objects.imports import (
     BATCH_BYTES_MAX,
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.checksums import Hasher
     from rucket.wire.s3.protocol.operation import Body
 
-_MANIFEST: Final = msgspec.json.Decoder(list[Change])
+_MANIFEST: Final = json_decoder(list[Change])
 
 
 class BatchBody:

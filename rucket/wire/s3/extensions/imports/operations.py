@@ -6,9 +6,9 @@ from contextlib import closing
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-import msgspec
 from msgspec.structs import replace
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import InvalidStorageClass, NoSuchUpload, RequestTimeout, S3Error
 from rucket.model.objects.encryption import hides_content
 from rucket.model.objects.imports import (
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rucket.service.encryption.object_encryption import ObjectEncryption
     from rucket.wire.s3.protocol.operation import Body, S3Request, S3Response
 
-_CONTROL: Final = msgspec.json.Decoder(ImportControl)
+_CONTROL: Final = json_decoder(ImportControl)
 _CONTROL_BYTES_MAX: Final = 16 * 1024
 _CHANGES_IN_FLIGHT_MAX: Final = 64
 _AUDITED_LENGTH_MAX: Final = 1024

@@ -22,12 +22,14 @@ from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from rucket_platform.clients.connection import Connection
 
 _TIMEOUT_S = 30.0
 _COMPARISON_POLL_INTERVAL_S = 1.0
+# A comparison survives the restart of a node, whereas a new comparison reads all data again.
+_COMPARISON_OUTAGE_S = 180.0
 _FAILURE_DETECTION_S = 15.0
 # A safety check examines every blob, so its duration grows with the number of objects.
 _SAFETY_CHECK_TIMEOUT_S = 1800.0
@@ -173,6 +175,21 @@ class PeerComparison:
 
     result: str
     reason: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class DataCheck:
+    """The progress of one region in checking its stored data.
+
+    Attributes:
+        region: The S3 region name.
+        lost_count: The number of versions that the region must still fetch from other regions.
+    """
+
+    region: str
+    checked_bytes: int
+    total_bytes: int
+    lost_count: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -399,22 +416,36 @@ class AdminClient:
         """Return the replication status. Fails if replication is not configured."""
         return parse_geo_status(self._request("GET", "/_geo/status", base=""))
 
-    def compare_regions(self, *, timeout_s: float) -> dict[str, PeerComparison]:
+    def compare_regions(
+        self, *, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
+    ) -> dict[str, PeerComparison]:
         """Compare the region with its peers, and return the results by S3 region name.
 
-        A comparison that has not finished after `timeout_s` has the result `running`.
+        Every region also reads its stored data, and fetches damaged data again. A comparison that
+        makes no progress for `stall_timeout_s` has the result `running`.
         """
-        token = self._request("POST", "/_geo/verify", {}, base="").get("token", "")
-        path, deadline_s = (
-            f"/_geo/verify?{urlencode({'token': token})}",
-            time.monotonic() + timeout_s,
-        )
+        token = self._request("POST", "/_geo/verify", {"data": True}, base="").get("token", "")
+        path = f"/_geo/verify?{urlencode({'token': token})}"
+        progressed_s = responded_s = time.monotonic()
+        previous: tuple[DataCheck, ...] = ()
         while True:
-            results = parse_comparison(self._request("GET", path, base=""))
-            if time.monotonic() >= deadline_s or all(
-                peer.result != "running" for peer in results.values()
-            ):
-                return results
+            try:
+                body = self._request("GET", path, base="")
+            except (AdminApiError, ServerUnreachable) as error:
+                if isinstance(error, AdminApiError) and httpx.codes.is_client_error(error.status):
+                    raise
+                if time.monotonic() - responded_s >= min(stall_timeout_s, _COMPARISON_OUTAGE_S):
+                    raise
+            else:
+                responded_s = time.monotonic()
+                results, checks = parse_comparison(body), _parse_data_checks(body)
+                if all(peer.result != "running" for peer in results.values()):
+                    return results
+                if checks != previous:
+                    previous, progressed_s = checks, responded_s
+                    on_progress(checks)
+                elif responded_s - progressed_s >= stall_timeout_s:
+                    return results
             time.sleep(_COMPARISON_POLL_INTERVAL_S)
 
     def is_about_to_join(self) -> bool:
@@ -566,18 +597,29 @@ def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:
 
 
 def parse_comparison(body: Mapping[str, Any]) -> dict[str, PeerComparison]:
-    """Parse the results of a region comparison.
+    """Parse the results of a region comparison that was to include the stored data.
 
     Raises:
         AdminApiError: The response has an unexpected format.
     """
     try:
+        if "data" not in body:
+            # Release 0.3.0 ignores the request to read the data, and may still report `equal`.
+            unknown = PeerComparison("unknown", "this region's release cannot check stored data")
+            return {str(peer["name"]): unknown for peer in body["regions"]}
         return {
             str(peer["name"]): PeerComparison(str(peer["result"]), str(peer.get("reason") or ""))
             for peer in body["regions"]
         }
     except (KeyError, TypeError) as error:
         raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
+
+
+def _parse_data_checks(body: Mapping[str, Any]) -> tuple[DataCheck, ...]:
+    return tuple(
+        DataCheck(each["name"], each["checked_bytes"], each["total_bytes"], each["lost"])
+        for each in body.get("data", ())
+    )
 
 
 def _without_none(**values: str | None) -> dict[str, object]:

@@ -25,6 +25,8 @@ SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
 """The option that lets `rucket` find the server address and root credentials inside a pod."""
 _POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _TIMEOUT_S: Final = 90.0
+# This limit only ends a hung kubectl. A comparison that stalls ends much earlier.
+_COMPARISON_TIMEOUT_S: Final = 14 * 24 * 60 * 60.0
 _LOG_TAIL_LENGTH: Final = 600
 
 
@@ -127,12 +129,15 @@ class Pods:
             self.request(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json"))
         )
 
-    def compare_regions(self, *, timeout_s: float) -> dict[str, PeerComparison]:
-        """Run `rucket geo verify` in a ready pod, and return the results by S3 region name."""
+    def compare_regions(self) -> dict[str, PeerComparison]:
+        """Run `rucket geo verify --data` in a ready pod, and return the results by S3 region name.
+
+        The command waits as long as the check makes progress. `--timeout` would disable that.
+        """
         output = self.kubectl(
             *("exec", f"statefulset/{self.release}", "--container", CONTAINER, "--"),
-            *("rucket", "geo", "verify", *SETTINGS, "-f", "json", "--timeout", f"{timeout_s:.0f}"),
-            timeout_s=timeout_s + _TIMEOUT_S,
+            *("rucket", "geo", "verify", "--data", *SETTINGS, "-f", "json"),
+            timeout_s=_COMPARISON_TIMEOUT_S,
             reports_failure=True,
         )
         return parse_comparison(self._parsed(output))

@@ -34,26 +34,37 @@ def status(*others: dict[str, Any], is_joined: bool = True) -> dict[str, Any]:
     }
 
 
-def compared(geo_status: dict[str, Any], result: str | None) -> dict[str, Any]:
+def compared(
+    geo_status: dict[str, Any], result: str | None, checked_mib: int = 0
+) -> dict[str, Any]:
     """Return a response of `GET /_geo/verify` with the same result for every peer."""
-    return {"regions": [{"name": peer["name"], "result": result} for peer in geo_status["regions"]]}
+    names = [peer["name"] for peer in geo_status["regions"]]
+    progress = {"checked_bytes": checked_mib * 2**20, "total_bytes": 10 * 2**20, "lost": 0}
+    return {
+        "regions": [{"name": name, "result": result} for name in names],
+        "data": [{"name": name, **progress} for name in names],
+    }
 
 
 @contextmanager
 def answering(
-    *answers: dict[str, Any], buckets: tuple[str, ...] = (), comparison: str | None = "equal"
+    *answers: dict[str, Any],
+    buckets: tuple[str, ...] = (),
+    comparison: str | None = "equal",
+    polls: tuple[tuple[int, dict[str, Any]], ...] = (),
 ) -> Iterator[str]:
     """The endpoint of a region that gives `answers` in turn, the last one again and again.
 
     It had `buckets` before it knew of others. `comparison` is the result of comparing it with each
-    peer, or None for a release that cannot compare regions.
+    peer, or None for a release that cannot compare regions. `polls` has the status and body of each
+    response that precedes this result.
     """
-    left = list(answers)
+    left, pending = list(answers), iter(polls)
 
     class Region(StubHandler):
         def do_GET(self) -> None:
             if self.path == "/_geo/verify?token=1":
-                self.respond_json(200, compared(left[-1], comparison))
+                self.respond_json(*next(pending, (200, compared(left[-1], comparison))))
                 return
             if self.path == "/_geo/status":
                 self.respond_json(200, left.pop(0) if len(left) > 1 else left[0])

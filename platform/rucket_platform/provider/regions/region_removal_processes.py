@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.clients.admin import AdminClient, GeoStatus, PeerComparison
+from rucket_platform.clients.admin import AdminClient, DataCheck, GeoStatus, PeerComparison
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import first_ready_endpoint, is_live
 from rucket_platform.errors import ServerUnreachable
@@ -16,6 +16,7 @@ from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.ports import find_free
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from rucket_platform.provider.regions.node import NodeKind
@@ -49,10 +50,14 @@ class RemovedLocalRegion:
             self._client = self._connect()
         return None if self._client is None else self._client.geo_status()
 
-    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+    def compare(
+        self, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
+    ) -> dict[str, PeerComparison]:
         """Compare the region with its peers, and return the results by S3 region name."""
         client = self._client or self._connect()
-        return {} if client is None else client.compare_regions(timeout_s=timeout_s)
+        if client is None:
+            return {}
+        return client.compare_regions(stall_timeout_s=stall_timeout_s, on_progress=on_progress)
 
     def refuse_clients(self) -> None:
         """Restart the nodes on ports that clients do not know."""

@@ -12,7 +12,9 @@ from rucket_platform.invocation import command
 from rucket_platform.provider.engine.messages import report_progress
 
 if TYPE_CHECKING:
-    from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
+    from collections.abc import Callable, Sequence
+
+    from rucket_platform.clients.admin import DataCheck, GeoStatus, PeerRegionStatus
 
 LEAVE_TIMEOUT_S = 60 * 60.0
 """How long to wait for a removed region's data to replicate.
@@ -28,6 +30,7 @@ _BLOCKED_STATES = ("refused", "unreachable")
 _BLOCKED_TIMEOUT_S = 20.0
 _PAUSE_S = 0.5
 _PAUSE_S_MAX = 5.0
+_MIB = 1024 * 1024
 
 
 def lost_regions() -> frozenset[str]:
@@ -56,8 +59,13 @@ class RemovedRegion(Protocol):
         """
         ...
 
-    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+    def compare(
+        self, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
+    ) -> dict[str, PeerComparison]:
         """Compare the region with its peers, and return the results by S3 region name.
+
+        Every region also reads its stored data, and fetches damaged data again. A comparison that
+        stops making progress has the result `running`.
 
         Raises:
             PlatformError: The region did not respond, or its release cannot compare regions.
@@ -76,7 +84,7 @@ class RemovedRegion(Protocol):
 def decommission_region(
     region: RemovedRegion, remaining: frozenset[str], *, timeout_s: float = LEAVE_TIMEOUT_S
 ) -> None:
-    """Wait until the remaining regions have received all data from `region`.
+    """Wait until the remaining regions have intact copies of all data in `region`.
 
     The region keeps serving clients until the backlog is empty and a comparison has found the
     regions equal. It then refuses clients and drains the backlog again, so that no acknowledged
@@ -85,7 +93,8 @@ def decommission_region(
 
     Args:
         remaining: The S3 names of the remaining regions, excluding any that are being added.
-        timeout_s: The maximum duration of each wait.
+        timeout_s: The maximum duration of each wait for the backlog, and the maximum time that the
+            comparison may spend without progress.
 
     Raises:
         ResourceRefused: The region did not respond, no other region remains, replication is
@@ -119,26 +128,44 @@ def decommission_region(
 
 
 def _require_equal(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:
-    """Compare the regions, because an empty backlog does not prove that nothing was missed."""
-    report_progress(f"region {region.name} is leaving: comparing it with the remaining regions")
+    """Compare the regions and check their stored data.
+
+    An empty backlog proves neither that nothing was missed nor that the other copies are intact.
+    """
+    stage = f"region {region.name} is leaving: checking the stored data in every region"
+    report_progress(stage)
     try:
-        results = region.compare(timeout_s)
+        results = region.compare(
+            timeout_s,
+            lambda checks: report_progress(f"{stage} ({'; '.join(map(_describe_check, checks))})"),
+        )
     except PlatformError as error:
         results = dict.fromkeys(remaining, PeerComparison("unknown", str(error)))
-    problems = []
+    problems, upgrade_hint = [], ""
     for name in sorted(remaining):
         peer = results.get(name, PeerComparison("unknown", "the region is not a configured peer"))
         if peer.result != "equal":
-            problems.append(f"{name}: {peer.result}" + (f", {peer.reason}" if peer.reason else ""))
+            result = "running without progress" if peer.result == "running" else peer.result
+            problems.append(f"{name}: {result}" + (f", {peer.reason}" if peer.reason else ""))
+        if peer.result == "unknown":
+            upgrade_hint = (
+                "If a region has not finalized an upgrade to 0.4.0 or later, first restore the "
+                "stack file, and complete that upgrade. "
+            )
     if problems:
         raise ResourceRefused(
             f"region {region.name} was not removed, because a comparison did not confirm that the "
-            f"remaining regions have all of its data ({'; '.join(problems)}). Run `rucket geo "
-            "verify` in that region, resolve what it reports, and run `up` again. If a region "
-            "runs a release before 0.3.0, first restore the stack file, and complete the upgrade. "
-            f"To discard any missing data instead, run: {LOST_REGIONS}={region.name} "
-            f"{command('up')}"
+            f"remaining regions have intact copies of all of its data ({'; '.join(problems)}). "
+            f"Run `rucket geo verify --data` in region {region.name}, resolve what it reports, and "
+            f"run `up` again. {upgrade_hint}To discard any data that is missing or damaged in the "
+            f"remaining regions instead, run: {LOST_REGIONS}={region.name} {command('up')}"
         )
+
+
+def _describe_check(check: DataCheck) -> str:
+    total_bytes = max(check.checked_bytes, check.total_bytes)
+    text = f"{check.region}: {check.checked_bytes / _MIB:,.0f} of {total_bytes / _MIB:,.0f} MiB"
+    return f"{text}, versions to repair: {check.lost_count:,}" if check.lost_count else text
 
 
 def _wait_for_peers(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.clients.admin import AdminClient, GeoStatus, PeerComparison
+from rucket_platform.clients.admin import AdminClient, DataCheck, GeoStatus, PeerComparison
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
@@ -49,10 +49,14 @@ class RemovedHostRegion:
         client = self._connect()
         return None if client is None else client.geo_status()
 
-    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+    def compare(
+        self, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
+    ) -> dict[str, PeerComparison]:
         """Compare the region with its peers, and return the results by S3 region name."""
         client = self._connect()
-        return {} if client is None else client.compare_regions(timeout_s=timeout_s)
+        if client is None:
+            return {}
+        return client.compare_regions(stall_timeout_s=stall_timeout_s, on_progress=on_progress)
 
     def _connect(self) -> AdminClient | None:
         found = _settings_of(self._nodes, self._stack)

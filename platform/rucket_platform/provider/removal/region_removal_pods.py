@@ -9,9 +9,9 @@ from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
-    from rucket_platform.clients.admin import GeoStatus, PeerComparison
+    from rucket_platform.clients.admin import DataCheck, GeoStatus, PeerComparison
 
 
 class RemovedKubernetesRegion:
@@ -38,9 +38,13 @@ class RemovedKubernetesRegion:
                 return None
             raise
 
-    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+    def compare(
+        self, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
+    ) -> dict[str, PeerComparison]:
         """Compare the region with its peers, and return the results by S3 region name."""
-        return self._plan.pods.compare_regions(timeout_s=timeout_s)
+        # The command in the pod has its own stall timeout, and prints only the final result.
+        del stall_timeout_s, on_progress
+        return self._plan.pods.compare_regions()
 
     def refuse_clients(self) -> None:
         """Detach the pods from the client Service and close the existing connections."""

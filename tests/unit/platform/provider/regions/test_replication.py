@@ -27,7 +27,7 @@ from rucket_platform.substrates.certificate_files import Certificate, write_cert
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from tests.support.server import free_ports
-from tests.unit.platform.fake_region import answering, other, status, write_settings
+from tests.unit.platform.fake_region import answering, compared, other, status, write_settings
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate, inputs
 
 NODES = NodeKind(FakeSubstrate())
@@ -300,3 +300,34 @@ def test_a_region_keeps_serving_unless_the_comparison_is_clean(tmp_path, result)
             decommission_region(leaving, STAYING, timeout_s=0)
 
     assert not substrate.plans
+
+
+def _remove_after_polls(directory, *polls, timeout_s):
+    with answering(status(other()), polls=polls) as endpoint:
+        write_settings(directory / "eu", endpoint, **GEO)
+        leaving = RemovedLocalRegion(directory / "eu", NodeKind(FakeSubstrate()))
+        decommission_region(leaving, STAYING, timeout_s=timeout_s)
+
+
+def test_the_data_check_outlasts_the_timeout_while_it_makes_progress(tmp_path, monkeypatch):
+    messages = []
+    monkeypatch.setattr(region_removal, "report_progress", messages.append)
+    polls = [(200, compared(status(other()), "running", checked_mib)) for checked_mib in (3, 7)]
+
+    _remove_after_polls(tmp_path, *polls, timeout_s=0)
+
+    assert "us-east-1: 7 of 10 MiB" in messages[-2]
+
+
+def test_the_data_check_tolerates_only_a_brief_outage(tmp_path):
+    _remove_after_polls(tmp_path / "brief", (503, {}), timeout_s=60)
+
+    with pytest.raises(ResourceRefused, match="us-east-1: unknown"):
+        _remove_after_polls(tmp_path / "long", (503, {}), timeout_s=0)
+
+
+def test_a_release_that_ignores_the_data_check_must_be_upgraded_first(tmp_path):
+    unchecked = {"regions": [{"name": "us-east-1", "result": "equal"}]}
+
+    with pytest.raises(ResourceRefused, match=r"cannot check stored data.*0\.4\.0.*REGIONS=eu"):
+        _remove_after_polls(tmp_path, (200, unchecked), timeout_s=60)

@@ -209,6 +209,7 @@ def connect_cluster(
             estimate_space_bytes,
             settings.trusted_network,
             is_tls_only=settings.tls_only,
+            patience=RUNNING_TIME.patience,
         )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())

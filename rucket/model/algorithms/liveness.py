@@ -3,6 +3,12 @@
 A timeout says only that one call was late. A peer is dead if it refuses connections, or if it
 leaves a question unanswered and also sends nothing else. Time counts only while this process runs,
 because a process that is paused or short of CPU time cannot hear its peers.
+
+The scheduler favors the light thread that keeps this time over the busy threads that answer peers.
+A process whose ticks are late therefore also allows its peers more of that time.
+
+Source: Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate Failure
+Detection".
 """
 
 from __future__ import annotations
@@ -16,6 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 SILENT_S: Final = 2.0
+PATIENCE_MAX: Final = 4.0
+"""The longest silence must stay below the timeout of a probe, or no verdict would be reached."""
+
+_LATENESS_WINDOW_S: Final = 3.0
 _TICK_TOLERANCE: Final = 1.5
 _TICKS_MAX: Final = 2048
 
@@ -27,6 +37,11 @@ class RunningTime:
         self._monotonic_s = monotonic_s
         self._tick = (now_s := monotonic_s()), now_s, math.inf
         self._ticks = deque([self._tick], _TICKS_MAX)
+        self._late_share = 0.0
+
+    def patience(self) -> float:
+        """Returns the factor for `SILENT_S`. It peaks if a third of the recent time was lost."""
+        return 1 + (PATIENCE_MAX - 1) * min(1.0, 3 * self._late_share) ** 2
 
     def now_s(self) -> float:
         """Returns the time for which this process has been running."""
@@ -50,17 +65,21 @@ class RunningTime:
         now_s = self._monotonic_s()
         self._tick = now_s, running_s + min(now_s - tick_s, step_s_max), _TICK_TOLERANCE * next_in_s
         self._ticks.append(self._tick)
-        return now_s - tick_s
+        if (step_s := now_s - tick_s) > 0 and step_s_max < math.inf:
+            weight = min(1.0, step_s / _LATENESS_WINDOW_S)
+            self._late_share += weight * (max(0.0, 1 - step_s_max / step_s) - self._late_share)
+        return step_s
 
 
-def is_dead(unanswered_s: float, silent_s: float) -> bool:
+def is_dead(unanswered_s: float, silent_s: float, patience: float = 1.0) -> bool:
     """Returns the verdict on a peer that has not refused a connection. Both times are running time.
 
     Args:
         unanswered_s: How long a handshake or a probe has been waiting for the peer.
         silent_s: The time since the peer last sent anything on any connection.
+        patience: See `RunningTime.patience`.
     """
-    return min(unanswered_s, silent_s) >= SILENT_S
+    return min(unanswered_s, silent_s) >= SILENT_S * patience
 
 
 def proves_death(error: Exception) -> bool:

@@ -132,6 +132,7 @@ class ReplicaClient(BlobPeer):
             release. By default, such a peer is assumed to have free space.
         trusted_network: see `BulkOffer`.
         is_tls_only: whether large transfers use ordinary links instead of bulk connections.
+        patience: see `RunningTime.patience`.
 
     Attributes:
         is_late: whether a request had been waiting for some time at the last check.
@@ -148,7 +149,9 @@ class ReplicaClient(BlobPeer):
         trusted_network: bytes = b"",
         *,
         is_tls_only: bool = False,
+        patience: Callable[[], float] = lambda: 1.0,
     ) -> None:
+        self._patience = patience
         self.name = name
         self.is_late = False
         self._heard_s, self._probed_s, self._is_suspected = -math.inf, 0.0, False
@@ -263,7 +266,8 @@ class ReplicaClient(BlobPeer):
             is_probing * (now_s - self._probed_s), *(it.connecting_s for it in links)
         )
         self._heard_s = max(self._heard_s, *(link.heard_s for link in links))
-        if not self._is_unreachable and is_dead(unanswered_s, now_s - self._heard_s):
+        silent_s = now_s - self._heard_s
+        if not self._is_unreachable and is_dead(unanswered_s, silent_s, self._patience()):
             self._declare_dead(f"it has sent nothing for {unanswered_s:.0f} s")
         is_waiting = is_probing or max(stalled_s, unanswered_s) > WAIT_S_MAX / 4
         self.is_late = is_waiting and not self._is_unreachable

@@ -62,3 +62,29 @@ def test_a_peer_is_dead_only_if_it_sends_nothing_at_all():
     assert not is_dead(unanswered_s=0, silent_s=60)
     assert proves_death(ConnectionRefusedError())
     assert not proves_death(TimeoutError())
+
+
+def _tick_for(clock, running, pause_s, total_s):
+    for _ in range(round(total_s / pause_s)):
+        running.tick(0.02)
+        clock.now_s += pause_s
+
+
+def test_a_starved_process_waits_longer_for_its_peers_until_it_recovers():
+    clock, running = _time()
+    _tick_for(clock, running, 0.07, 5)
+
+    assert not is_dead(3 * SILENT_S, 3 * SILENT_S, running.patience())
+    assert is_dead(4 * SILENT_S, 4 * SILENT_S, running.patience())
+    _tick_for(clock, running, 0.02, 10)
+    assert running.patience() < 1.05
+
+
+def test_slightly_late_ticks_and_suspended_checks_do_not_delay_failover():
+    clock, running = _time()
+    _tick_for(clock, running, 0.029, 5)
+    running.tick(float("inf"))
+    clock.now_s += 60
+    running.tick(0.5)
+
+    assert is_dead(SILENT_S, SILENT_S, running.patience())

@@ -5,6 +5,7 @@ read a command line, an environment or a file. The child reports through a pipe 
 
     ready               the child is operational
     refused REASON      the child is exiting, and a restart would not help
+    detached            the child has shut down, but may be unable to exit (`stuck_readers`)
 
 Finally, the child exits with an `ExitCode`. Unless it has refused to run, a child that exits is
 restarted.
@@ -31,6 +32,7 @@ STOP_SIGNAL: Final = signal.SIGUSR1
 
 READY: Final = b"ready"
 REFUSED: Final = b"refused "
+DETACHED: Final = b"detached"
 LINE_SIZE_BYTES_MAX: Final = 4096
 
 

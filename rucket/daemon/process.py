@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.config.settings import ENVIRONMENT_PREFIX
 from rucket.daemon.child import run_child
-from rucket.daemon.handshake import LINE_SIZE_BYTES_MAX, ExitCode
+from rucket.daemon.handshake import DETACHED, LINE_SIZE_BYTES_MAX, ExitCode
 from rucket.daemon.process_control import (
     close_descriptors_except,
     exit_with_parent,
@@ -27,6 +27,7 @@ from rucket.daemon.process_control import (
     scrub_environment,
 )
 from rucket.daemon.siblings import SIBLINGS
+from rucket.daemon.stuck_readers import detach_if_reading, reap_detached, reap_later
 from rucket.runtime.activity import ACTIVITY
 
 if TYPE_CHECKING:
@@ -117,12 +118,16 @@ class ForkedProcess:
             *complete_lines, rest = (self._unfinished_line + data).split(b"\n")
             self._unfinished_line = rest[:LINE_SIZE_BYTES_MAX]
             lines += complete_lines
+        if DETACHED in lines and self._exit_code is None:
+            self._exit_code = ExitCode.DRAINED
+            reap_later(self.pid)
         return lines
 
     def exit_code(self) -> int | None:
         """Reaps the process and returns its exit code, which is negative if a signal killed it.
         Returns None if the process is still running.
         """
+        reap_detached()
         if self._exit_code is None:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid != 0:
@@ -171,5 +176,7 @@ def _child_main(
     finally:
         try:
             sys.stdout.flush()
+            if code is ExitCode.DRAINED:
+                detach_if_reading(supervisor_pipe, held_descriptors)
         finally:
             os._exit(code)

@@ -51,7 +51,7 @@ class Shutdown:
         self._give_up_at = clock.monotonic_s() + timeout_s + KILL_WAIT_S
         self._stage = -1
         self._stage_ends_at = 0.0
-        self._killing = False
+        self._killed: list[ProcessSlot] = []
 
     @property
     def next_deadline(self) -> float:
@@ -64,18 +64,16 @@ class Shutdown:
         Returns:
             Whether the shutdown is complete.
         """
-        if not self._running_slots():
-            return True
         now = self._clock.monotonic_s()
         if now >= self._give_up_at:
-            names = [slot.name for slot in self._running_slots()]
-            _log.critical(
-                "some processes cannot be killed because they are stuck in disk I/O", places=names
-            )
+            self._abandon(self._running_slots())
+        elif now >= self._stage_ends_at:
+            self._abandon([slot for slot in self._running_slots() if slot in self._killed])
+        if not self._running_slots():
             return True
         while self._stage < 0 or not self._running_slots(STOP_ORDER[self._stage][0]):
             self._enter_next_stage(now)
-        if now >= self._stage_ends_at and not self._killing:
+        if now >= self._stage_ends_at:
             self._kill(self._running_slots(STOP_ORDER[self._stage][0]))
         return False
 
@@ -89,17 +87,26 @@ class Shutdown:
             slot for slot in self._slots if slot.process is not None and role in {None, slot.role}
         ]
 
+    def _abandon(self, slots: Sequence[ProcessSlot]) -> None:
+        """Stops waiting for processes, so that the remaining roles can still stop cleanly."""
+        if slots:
+            names = [slot.name for slot in slots]
+            _log.critical(
+                "some processes cannot be killed because they are stuck in disk I/O", places=names
+            )
+            self._slots = [slot for slot in self._slots if slot not in slots]
+
     def _enter_next_stage(self, now: float) -> None:
         self._stage += 1
         role, share = STOP_ORDER[self._stage]
         self._stage_ends_at = now + share * self._timeout_s
-        self._killing = False
+        self._killed = []
         for slot in self._running_slots(role):
             slot.signal(STOP_SIGNAL)
 
     def _kill(self, slots: Sequence[ProcessSlot]) -> None:
         _log.warning("killing processes", places=[slot.name for slot in slots])
-        self._killing = True
-        self._stage_ends_at = self._give_up_at
+        self._killed = list(slots)
+        self._stage_ends_at = self._clock.monotonic_s() + KILL_WAIT_S
         for slot in slots:
             slot.signal(signal.SIGKILL)

@@ -73,6 +73,7 @@ class AsyncioTasks:
     Args:
         thread_count: the size of each pool. Additional calls are queued.
         waiting_count_max: the maximum number of queued calls per device.
+        only_reads: whether the calls on devices never change a file.
     """
 
     def __init__(
@@ -80,7 +81,10 @@ class AsyncioTasks:
         thread_count: int,
         waiting_count_max: float = math.inf,
         device_timeout_s: float = DEVICE_TIMEOUT_S,
+        *,
+        only_reads: bool = False,
     ) -> None:
+        self._only_reads = only_reads
         self._loop = asyncio.get_running_loop()
         self._threads = WorkerThreads(self._loop, thread_count)
         self._thread_count = thread_count
@@ -146,7 +150,9 @@ class AsyncioTasks:
         """Returns a device's thread pool. Raises if the device is unresponsive or overloaded."""
         threads = self._devices.get(device)
         if threads is None:
-            threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)
+            threads = self._devices[device] = WorkerThreads(
+                self._loop, self._thread_count, only_reads=self._only_reads
+            )
         if threads.stalled_s >= self._device_timeout_s:
             raise DeviceHungError(
                 f"device {device} is unresponsive: its I/O requests have stopped completing"

@@ -12,6 +12,7 @@ import time
 from collections import deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakSet
 
 from rucket.runtime.running_time import RUNNING_TIME
 from rucket.runtime.system import disk_read_count
@@ -26,6 +27,14 @@ _MEMORY_S_MAX: Final = 1.0
 """Work that takes longer than this is assumed to have accessed the device."""
 
 
+_POOLS: Final[WeakSet[WorkerThreads]] = WeakSet()
+
+
+def are_only_readers_busy() -> bool:
+    """Returns whether this process has calls in progress, and all of those calls only read."""
+    return {pool.only_reads for pool in _POOLS if pool.is_busy} == {True}
+
+
 class WorkerThreads:
     """A bounded thread pool that grows to the peak number of concurrent calls.
 
@@ -36,9 +45,13 @@ class WorkerThreads:
     Args:
         loop: the event loop that submits calls and receives results.
         count: the maximum number of concurrent calls. Additional calls are queued.
+        only_reads: whether the calls never change a file.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, count: int) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, count: int, *, only_reads: bool = False
+    ) -> None:
+        self.only_reads = only_reads
         self._loop = loop
         self._count = count
         self._calls: deque[_Call | None] = deque()
@@ -47,6 +60,12 @@ class WorkerThreads:
         self._pending: dict[asyncio.Future[Any], float] = {}
         self._cacheable: set[asyncio.Future[Any]] = set()
         self._responded_s = 0.0
+        _POOLS.add(self)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a thread may be running a call. This works after the event loop has ended."""
+        return sum(thread.is_alive() for thread in self._threads) > len(self._idle)
 
     def call(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> asyncio.Future[Any]:
         """Runs `work(*arguments)` on a thread.

@@ -222,11 +222,12 @@ def connect_cluster(
 def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingDisks | None:
     """Builds a gateway's direct access to the disks of its machine, if it should have any.
 
-    The threads are never joined, because they only read and may be stuck on a disk.
+    The threads are never joined, because they only read and may be stuck on a disk
+    (`rucket.daemon.stuck_readers`).
     """
     if machine is None or not settings.machine.direct_reads:
         return None
-    disk, tasks = OsDisk(), AsyncioTasks(THREADS_PER_DISK, QUEUED_PER_DISK_MAX)
+    disk, tasks = OsDisk(), AsyncioTasks(THREADS_PER_DISK, QUEUED_PER_DISK_MAX, only_reads=True)
     return SiblingDisks(
         machine,
         lambda device: FileBlobs(disk, device.path, device.number, SystemRandom()),

@@ -24,7 +24,7 @@ from loadtests.bench.hardware.hard_disks import HardDisk, hard_disks
 from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.reporting.figures import Ratio, summarize_samples
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.reporting.throughput import BASELINE, format_ratio
+from loadtests.bench.reporting.throughput import BASELINE, TIMES, format_ratio
 from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, Rounds, run_rounds
 from loadtests.bench.servers.on_disks import MinioOnDisks, OnDisks, RucketOnDisks
 from loadtests.bench.units import KIB, MIB, format_size
@@ -102,6 +102,12 @@ class Row:
             cells[f"CPU time ÷ {each.peer}"] = each.cpu_median
         return cells
 
+    def published_cells(self, heading: str) -> dict[str, Cell]:
+        """Return the row of the performance page, which shows neither targets nor the baseline."""
+        values = {name: value for name, value in self.values.items() if name != BASELINE}
+        ratio = self.cells(heading).get("Rucket ÷ MinIO")
+        return {heading: self.name, **values, f"{TIMES} MinIO": ratio}
+
 
 def parse_layouts(text: str) -> list[Layout]:
     """Parse a list such as ``1x4,3x4``."""
@@ -145,7 +151,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         raise LoadError(f"--mib must be at least {LARGE_CONNECTION_COUNT * LARGE_BYTES // MIB}")
     require_free_space(folder, 16 * options.mib * MIB, "--mib")
     blocks: list[Table | Text] = []
-    missed = []
+    missed, published = [], []
     for layout in options.layouts:
         log(f"layout {layout}")
         home = folder / str(layout)
@@ -159,12 +165,15 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         failed = [row.misses_target for row in rows]
         title = f"Layout {layout}"
         blocks.append(table_of(title, (row.cells(title) for row in rows), failed))
+        published.append(table_of(title, (row.published_cells(title) for row in rows)))
         missed += [f"{layout} {row.name}" for row in rows if row.misses_target]
     sentence = f"Missed targets: {'; '.join(missed)}." if missed else "All targets are met."
     verdict = (
         Verdict(not missed, sentence) if options.minio else Verdict(None, "MinIO did not run.")
     )
-    return Result("Hard disks" if options.hard_disks else "Several disks", blocks, verdict)
+    return Result(
+        "Hard disks" if options.hard_disks else "Several disks", blocks, verdict, published
+    )
 
 
 def _store(

@@ -5,7 +5,7 @@ bench: .venv/installed ## Compare speed with other stores: make bench ARGS="--mi
 	@.venv/bin/python -m loadtests.bench $(ARGS)
 
 .PHONY: bench-page
-bench-page: .venv/installed ## Run all benchmarks of docs/reference/performance.md and write its tables (needs root and strace)
+bench-page: .venv/installed ## Write the tables of docs/reference/performance.md, or run another benchmark from that page: ARGS=--only=NAME
 	@.venv/bin/python -m loadtests.bench.page $(ARGS)
 
 .PHONY: bench-disks

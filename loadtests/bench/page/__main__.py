@@ -31,7 +31,7 @@ from loadtests.bench.page.markdown import (
     require_publishable,
     section_text,
 )
-from loadtests.bench.page.sections import SECTIONS, Section
+from loadtests.bench.page.sections import PUBLISHED, SECTIONS, Section
 from loadtests.bench.program import PROGRAMS, Benchmark, log
 from loadtests.bench.reporting.rendering import markdown_table
 from loadtests.bench.reporting.throughput import BASELINE_TITLE
@@ -48,7 +48,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmarks and write the page. Fails if any section could not be updated."""
     parser = Benchmark("loadtests.bench.page", __doc__, list(PROGRAMS))
     add, names = parser.add_argument, [section.name for section in SECTIONS]
-    add("--only", choices=names, action="append", help="update only this section. Can be repeated")
+    add("--only", choices=names, action="append", help="run only this section. Can be repeated")
     add("--resume", action="store_true", help="skip sections that the page has for this commit")
     add("--quick", action="store_true", help="test the setup, and write the page into --report")
     parser.add_count("--timeout", 3600, "time limit for each section, in seconds")
@@ -64,8 +64,8 @@ def _run(parser: Benchmark, options: argparse.Namespace) -> int:
     except EndpointError as error:
         raise PageError(str(error)) from error
     page = options.page.read_text(encoding="utf-8")
-    sections = [each for each in SECTIONS if not options.only or each.name in options.only]
-    blocks = {each: find_block(page, each.name)[1] for each in sections}
+    sections = [each for each in SECTIONS if each.name in (options.only or PUBLISHED)]
+    blocks = {each: find_block(page, each.name)[1] for each in sections if each.name in PUBLISHED}
     if options.resume and not options.only:
         sections = [each for each in sections if f"commit {commit()}," not in blocks[each]]
     for name in PEERS:
@@ -88,6 +88,9 @@ def _run(parser: Benchmark, options: argparse.Namespace) -> int:
         except PageError as error:
             log(f"{section.name}: {error}")
             failed.append(section.name)
+            continue
+        if section not in blocks:
+            print(section_text(section.name, report), flush=True)
             continue
         page = _update(target, section.name, section_text(section.name, report))
         if target == PAGE and "<!-- generated: headline -->" in README.read_text("utf-8"):

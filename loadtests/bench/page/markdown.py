@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 from loadtests.bench.machine import DIRTY, UNKNOWN
-from loadtests.bench.page.sections import SECTIONS
+from loadtests.bench.page.sections import PUBLISHED, SECTIONS
 from loadtests.bench.reporting.rendering import markdown_table
 from loadtests.bench.reporting.results import Run, table_of
 from loadtests.bench.reporting.throughput import TIMES
@@ -14,9 +14,13 @@ from rucket_platform.reports.content import Table
 OTHER_CORES_MAX = 0.15
 HEADLINES = (
     ("single", "Single server", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
+    ("random-reads", "Single server", ("random GET",)),
     ("throughput", "Three nodes", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
-    ("coded", "Six nodes, 4+2 coding", ("4 clients PUT 16 MiB", "4 clients GET 16 MiB")),
+    ("disks", "One machine, four disks", ("4 clients",)),
 )
+"""The README repeats the rows that start with these texts, from each section's first table."""
+
+_REPEATED_READ = re.compile(r"^(\| (?:\d+ clients )?GET \d+ \w+)", re.MULTILINE)
 
 
 class PageError(PlatformError):
@@ -61,23 +65,24 @@ def section_text(name: str, report: SavedReport) -> str:
         f"{machine['cores']} {machine['cpu']} cores, {machine['memory']}, "
         f"{machine['filesystem'].split()[0]}, Python {machine['python']}{peers}."
     )
-    return "\n\n".join([*map(markdown_table, report.published), source])
+    text = "\n\n".join([*map(markdown_table, report.published), source])
+    return _REPEATED_READ.sub(r"\1 (cached)", text) if name in PUBLISHED else text
 
 
 def headline_text(page: str) -> str:
     """Return the README's table, which repeats a few rows of the performance page."""
-    rows = []
+    rows, ratios = [], (f"{TIMES} MinIO", f"{TIMES} Garage")
     for name, deployment, workloads in HEADLINES:
         first_table = find_block(page, name)[1].strip().partition("\n\n")[0]
         lines = [line.strip("| ").split(" | ") for line in first_table.splitlines()]
-        for cells in (cells for cells in lines if cells[0] in workloads):
+        for cells in (cells for cells in lines if cells[0].startswith(workloads)):
             row = dict(zip(lines[0], cells, strict=True))
             rows.append(
                 {
                     "Deployment": deployment,
-                    "Request": cells[0].rpartition(" clients ")[2],
+                    "Request": cells[0].rpartition(" clients ")[2].removesuffix(", MiB/s"),
                     "Rate": f"{cells[1]}/s" if "Requests/s" in row else f"{cells[1]} MiB/s",
-                    f"{TIMES} MinIO": row.get(f"{TIMES} MinIO", "").partition(" ")[0] or None,
+                    **{each: row.get(each, "").partition(" ")[0] or None for each in ratios},
                 }
             )
     return markdown_table(table_of("", rows))

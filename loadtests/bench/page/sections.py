@@ -1,12 +1,15 @@
-"""Defines the benchmark behind each section of the performance page."""
+"""Defines the benchmarks that the performance page shows or lists."""
 
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+PUBLISHED = ("single", "random-reads", "throughput", "disks")
+"""The sections that have tables on the page. The other sections only print their tables."""
+
 _SINGLE = "^16 clients (PUT|GET [0-9]+ KiB|GET 1 MiB|DELETE|mixed|LIST (1000 keys|50 folders))"
-_CLUSTER = "^16 clients (PUT|GET 1 )|^256 clients (PUT|GET) 1 KiB"
+_CLUSTER = "^16 clients (PUT|GET 1 )"
 _ROUNDS = "--rounds 5 --seconds 0.7 --warm-up 0.3 --warm-up-once --warm-up-passes 3"
 _QUICK_ROUNDS = "--rounds 1 --seconds 0.1 --warm-up 0.02 --warm-up-passes 0"
 _DISKS = "loadtests.bench.disks"
@@ -17,7 +20,7 @@ _QUICK_DISKS = f"{_QUICK_ROUNDS} --layouts 1x4 --mib 64 --settle 1"
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A benchmark whose published tables fill one generated block of the page.
+    """A benchmark with the arguments that make its runs comparable.
 
     Attributes:
         arguments: The benchmark's command line, without the executables and directories.
@@ -80,9 +83,7 @@ SECTIONS = (
         "--rounds 1 --mib 256 --object-mib 4 --calm 1 --seconds 3",
         ("minio", "baseline"),
     ),
-    Section(
-        "disks", _DISKS, f"{_FEW_OBJECTS} --sizes small large", _QUICK_DISKS, ("minio", "baseline")
-    ),
+    Section("disks", _DISKS, f"{_FEW_OBJECTS} --sizes large", _QUICK_DISKS, ("minio", "baseline")),
     Section("small-replicas", _DISKS, _MEDIUM_OBJECTS, _QUICK_DISKS, ("minio", "baseline")),
     Section(
         "small-fragments",

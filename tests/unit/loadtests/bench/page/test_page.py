@@ -10,7 +10,7 @@ from loadtests.bench.clients.distinct_bodies import BLOCK_BYTES, distinct_body
 from loadtests.bench.page import __main__ as program
 from loadtests.bench.page.__main__ import PAGE, main
 from loadtests.bench.page.markdown import PageError, SavedReport, find_block, replace_block
-from loadtests.bench.page.sections import SECTIONS, Section
+from loadtests.bench.page.sections import PUBLISHED, SECTIONS, Section
 from loadtests.bench.reporting.figures import Sample, summarize_samples
 from loadtests.bench.reporting.throughput import throughput_result
 from tests.support.paths import REPOSITORY
@@ -21,19 +21,20 @@ BY_NAME = {section.name: section for section in SECTIONS}
 
 @pytest.fixture
 def bench(tmp_path, monkeypatch):
-    """A copy of the page, and benchmarks that finish at once. The failover benchmark fails."""
+    """A copy of the page, and benchmarks that finish at once. The disks benchmark fails."""
     state = SimpleNamespace(before=("abc", 0.0), during=("abc", 0.0), measured=[])
     machine = {"cores": "2", "cpu": "Z80", "memory": "1 GiB", "filesystem": "xfs", "python": "3"}
     machine |= {"minio": "minio 1", "garage": "garage 2"}
     samples = [
-        Sample(store, "16 clients PUT 1 KiB", 0, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
+        Sample(store, f"16 clients {method} 1 KiB", 0, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
         for store, count in (("3 nodes", 2000), ("MinIO", 800))
+        for method in ("PUT", "GET")
     ]
     tables = throughput_result("", *summarize_samples(samples)).published
 
     def measure(section, *_):
         state.measured.append(section.name)
-        if section.name == "failover":
+        if section.name == "disks":
             raise PageError("injected")
         return SavedReport("", "2026-01-02", state.during[0], machine, state.during[1], [], tables)
 
@@ -51,11 +52,11 @@ def test_a_failed_section_does_not_lose_the_others(bench):
     assert main([]) == 1
 
     page = PAGE.read_text()
-    assert page.count("| PUT 1 KiB | 2,000 | 100 | 500 | 2.50 (2.50..2.50) |") == len(SECTIONS) - 1
-    assert find_block(page, "failover")[1] == find_block(PAGE_TEXT, "failover")[1]
+    assert page.count("| PUT 1 KiB | 2,000 | 100 | 500 | 2.50 (2.50..2.50) |") == len(PUBLISHED) - 1
+    assert find_block(page, "disks")[1] == find_block(PAGE_TEXT, "disks")[1]
     bench.measured.clear()
     main(["--resume"])
-    assert bench.measured == ["failover"]
+    assert bench.measured == ["disks"]
 
 
 @pytest.mark.usefixtures("bench")
@@ -66,11 +67,24 @@ def test_one_section_is_refreshed_with_its_command_and_commit():
     assert "`make bench-page ARGS=--only=throughput` at commit abc, 2026-01-02. 2 Z80" in page
     assert replace_block(page, "throughput", "") == replace_block(PAGE_TEXT, "throughput", "")
     assert "| Three nodes | PUT 1 KiB | 2,000/s | 2.50 |" in program.README.read_text()
+    assert "| Three nodes | GET 1 KiB (cached) | 2,000/s | 2.50 |" in program.README.read_text()
+
+
+@pytest.mark.usefixtures("bench")
+def test_an_unpublished_section_prints_its_tables(capsys):
+    assert main(["--only=scaling"]) == 0
+
+    assert "| PUT 1 KiB | 2,000 |" in capsys.readouterr().out
+    assert PAGE.read_text() == PAGE_TEXT
+
+
+def test_the_page_lists_every_unpublished_section():
+    assert {name for name in BY_NAME if f"`{name}`" not in PAGE_TEXT} <= set(PUBLISHED)
 
 
 @pytest.mark.usefixtures("bench")
 @pytest.mark.parametrize(
-    ("name", "peers"), [("single", ", minio 1, garage 2"), ("coded", ", minio 1"), ("scaling", "")]
+    ("name", "peers"), [("single", ", minio 1, garage 2"), ("random-reads", ", garage 2")]
 )
 def test_a_section_names_only_the_stores_that_it_compares(name, peers):
     assert main([f"--only={name}"]) == 0

@@ -26,14 +26,15 @@ class ReadEpoch:
 
     Attributes:
         watermark_hlc: A lower bound on the snapshot timestamps of these reads.
-        begun_s: The monotonic time at which the epoch started.
+        closed_s: The monotonic time at which the next epoch started. The lease of the reads counts
+            from this time, because an epoch can start long before its reads on an idle server.
     """
 
-    __slots__ = ("begun_s", "open_count", "watermark_hlc")
+    __slots__ = ("closed_s", "open_count", "watermark_hlc")
 
-    def __init__(self, watermark_hlc: int, started_s: float) -> None:
+    def __init__(self, watermark_hlc: int) -> None:
         self.watermark_hlc = watermark_hlc
-        self.begun_s = started_s
+        self.closed_s = float("inf")
         self.open_count = 0
 
     def __enter__(self) -> None:
@@ -58,7 +59,7 @@ class OpenReaders:
 
     def __init__(self, lease_s_max: float = float("inf")) -> None:
         self._lease_s_max = lease_s_max
-        self._current = ReadEpoch(0, 0.0)
+        self._current = ReadEpoch(0)
         self._earlier: list[ReadEpoch] = []
 
     @property
@@ -80,12 +81,13 @@ class OpenReaders:
             stalled_s: How long the node has been stalled at `applied_hlc`, or None if it is not
                 stalled.
         """
+        self._current.closed_s = now_s
         self._earlier.append(self._current)
-        self._current = ReadEpoch(applied_hlc, now_s)
+        self._current = ReadEpoch(applied_hlc)
         self._earlier = [
             epoch
             for epoch in self._earlier
-            if epoch.open_count and now_s - epoch.begun_s < self._lease_s_max
+            if epoch.open_count and now_s - epoch.closed_s < self._lease_s_max
         ]
         # Reads that skip the barrier can overlap indefinitely, so they share a single time limit.
         if stalled_s is not None and (not self._earlier or stalled_s >= self._lease_s_max):

@@ -45,12 +45,22 @@ def test_no_floor_is_above_what_an_open_reader_may_see(steps: list[str | int]) -
 def test_a_reader_counts_for_a_bounded_time() -> None:
     """Garbage can't be kept for ever by a client that reads a byte an hour."""
     readers = OpenReaders(_LEASE_S_MAX)
-    readers.raise_watermark(10, 100.0)
+    readers.raise_watermark(10, 99.0)
     slow = readers.begin()
+    readers.raise_watermark(10, 100.0)
 
     assert readers.raise_watermark(20, 100.0 + _LEASE_S_MAX - 1) == 10
     assert readers.raise_watermark(30, 100.0 + _LEASE_S_MAX) == 30
     slow.end()
+
+
+def test_a_read_that_wakes_the_server_gets_its_whole_lease() -> None:
+    readers = OpenReaders(_LEASE_S_MAX)
+    readers.raise_watermark(10, 0.0)
+
+    with readers.begin():
+        assert readers.raise_watermark(20, 5 * _LEASE_S_MAX) == 10
+        assert readers.raise_watermark(30, 6 * _LEASE_S_MAX - 1) == 10
 
 
 class _Lease:

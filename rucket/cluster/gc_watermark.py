@@ -17,6 +17,7 @@ reused.
 from __future__ import annotations
 
 import logging
+import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceError
@@ -76,6 +77,7 @@ def cluster_watermark(
     members: Members,
     clock: Clock,
     unreachable_s_max: float,
+    awake_s: Callable[[], float] = lambda: math.inf,
 ) -> Callable[[], int | None]:
     """Returns a function that computes the lowest watermark of all nodes.
 
@@ -84,6 +86,8 @@ def cluster_watermark(
     Args:
         local_watermark: Returns the lowest watermark of this node's processes.
         unreachable_s_max: A node that has not responded for this long is ignored.
+        awake_s: Returns the time since this node was last idle. An idle node sends few requests,
+            so only this time counts toward the limit.
     """
     seen: dict[BlobPeer, _ReportedWatermark] = {}
 
@@ -94,8 +98,9 @@ def cluster_watermark(
         seen.update(known)
         out = {node.name for node in members.full_map.nodes}
         out -= {node.name for node in members.map.nodes}
+        limit_s = unreachable_s_max if awake_s() >= unreachable_s_max else math.inf
         watermarks = [
-            each.request(clock, 0.0 if peer.name in out else unreachable_s_max)
+            each.request(clock, 0.0 if peer.name in out else limit_s)
             for peer, each in known.items()
         ]
         return min(

@@ -22,7 +22,7 @@ from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_
 from rucket.daemon.idle_memory import IdleMemory
 from rucket.daemon.process_control import name_process
 from rucket.model.errors import OperatingError
-from rucket.observe.log import get_logger, set_process_name
+from rucket.observe.log import get_logger, process_name, set_process_name
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import EssentialTaskFailed
 from rucket.store.index.row_versions import RowVersions
@@ -107,7 +107,7 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(STOP_SIGNAL, stop.set)
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
-    ACTIVITY.join(spec.name)
+    ACTIVITY.join(process_name())
     with contextlib.ExitStack() as stack:
         if spec.settings.machine.disks:
             stack.callback(loop.create_task(IdleMemory().run()).cancel)

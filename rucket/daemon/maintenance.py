@@ -37,6 +37,7 @@ from rucket.observe.metrics.device_metrics import DeviceMetrics
 from rucket.observe.metrics.endpoint import MetricsServer, serve_metrics
 from rucket.observe.metrics.job_metrics import JobMetrics
 from rucket.ports.jobs import JobName
+from rucket.ports.tasks import wait_while_dormant
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
@@ -144,8 +145,8 @@ async def _publish_jobs(
     """Periodically publishes the job status for the gateway processes."""
     file = jobs_file(settings.storage.directory)
     while True:
-        if not parts.tasks.is_dormant():
-            await parts.tasks.run_blocking(file.write, runner.status())
+        await wait_while_dormant(parts.tasks)
+        await parts.tasks.run_blocking(file.write, runner.status())
         await parts.tasks.sleep(JOBS_INTERVAL_S)
         if ACTIVITY.is_idle():
             file.expire()  # After a wake-up, readers wait for a new file.

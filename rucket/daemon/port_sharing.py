@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.daemon.machine_board import Readiness, Service
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
-from rucket.runtime.activity import ACTIVITY
+from rucket.ports.tasks import next_poll
 from rucket.runtime.running_time import RUNNING_TIME
 from rucket.service.health_checks import HealthChecks
 
@@ -30,6 +30,7 @@ SILENT_S: Final = 15.0
 
 _CHECK_S_MAX: Final = 10.0
 _FRESH_S: Final = 5.0
+_IDLE_SLACK_S: Final = 3.0
 
 _log = get_logger(__name__)
 
@@ -66,12 +67,12 @@ async def share_port(
             server.rejoin()
         was_outdone = is_worse
         board.readiness[gateway].write(Readiness(service, server.is_listening, now_s))
-        await context.tasks.sleep(CHECK_INTERVAL_S)
+        await next_poll(context.tasks, CHECK_INTERVAL_S, _IDLE_SLACK_S)
 
 
 async def _check(context: GatewayContext, health: HealthChecks, previous: Service) -> Service:
     # The loss of the quorum counts as activity, but another program fills a disk unnoticed.
-    is_known = previous is not Service.NOTHING and ACTIVITY.is_idle()
+    is_known = previous is not Service.NOTHING and context.tasks.is_dormant()
     if not (is_known or await health.is_ready()):
         return Service.NOTHING
     has_space = context.has_free_space

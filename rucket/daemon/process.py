@@ -153,7 +153,7 @@ class ChildProcess(ForkedProcess):
     """
 
     def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
-        held = {held_descriptor, *SIBLINGS.descriptors, *ACTIVITY.descriptors}
+        held = {held_descriptor, *SIBLINGS.descriptors}
         super().__init__(partial(run_child, spec), held)
 
 
@@ -169,7 +169,8 @@ def _child_main(
     try:
         exit_with_parent(supervisor_pid)
         signal.pthread_sigmask(signal.SIG_SETMASK, signal_mask)
-        close_descriptors_except({0, 1, 2, supervisor_pipe, *held_descriptors})
+        wakeups = ACTIVITY.descriptors.values()
+        close_descriptors_except({0, 1, 2, supervisor_pipe, *held_descriptors, *wakeups})
         code = main(supervisor_pipe)
     except BaseException:  # noqa: BLE001 -- the top-level handler of the process
         traceback.print_exc()

@@ -23,7 +23,7 @@ import mmap
 import selectors
 import signal
 import socket
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -41,7 +41,7 @@ from rucket.runtime.activity import ACTIVITY
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from rucket.config.settings import Settings
     from rucket.ports.clock import Clock
@@ -121,11 +121,7 @@ class Supervisor:
             stack.callback(self._kill_all)
             signals = receive_signals(stack)
             self._selector.register(signals, selectors.EVENT_READ, None)
-            settings = self._settings
-            # Other regions and a metadata database change without an event on this server.
-            if not (settings.geo.is_enabled or settings.database.is_enabled):
-                names = [slot.name for slot in self._slots]
-                stack.enter_context(ACTIVITY.shared(names, is_cluster=settings.cluster.is_enabled))
+            stack.enter_context(track_activity(self._settings, [it.name for it in self._slots]))
             prepare_children(self._modules)
             while not self._advance():
                 for key, _ in self._selector.select(self._wait_s()):
@@ -248,6 +244,16 @@ class Supervisor:
         """Kills any remaining children. Called whenever `run` exits, even after an error."""
         for slot in self._slots:
             slot.signal(signal.SIGKILL)
+
+
+def track_activity(settings: Settings, processes: Iterable[str]) -> AbstractContextManager[None]:
+    """Lets the named processes become idle together, as far as the kind of server allows."""
+    if settings.database.is_enabled:  # The database changes without an event on this server.
+        return nullcontext()
+    has_remote_peers = (
+        settings.cluster.is_enabled or settings.geo.is_enabled or settings.machine.peer_bind
+    )
+    return ACTIVITY.shared(processes, may_be_dormant=not has_remote_peers)
 
 
 def receive_signals(stack: ExitStack) -> socket.socket:

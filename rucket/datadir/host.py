@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import disk_keys, separate_disk_keys
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
@@ -34,6 +35,7 @@ class Host:
         read_index: opens a connection to the existing index at a path.
         create_index: creates an empty index at a path.
         disk_keys: returns a key for each path, which is equal for paths that share a disk.
+        awake_s: returns the time since the server was last idle.
     """
 
     open_disk: Callable[[], Disk]
@@ -43,6 +45,7 @@ class Host:
     read_index: Callable[[str], AbstractContextManager[IndexReader]]
     create_index: Callable[[str], Index]
     disk_keys: Callable[[Iterable[str]], dict[str, str]] = separate_disk_keys
+    awake_s: Callable[[], float] = ACTIVITY.awake_s
 
     def directory(self, data_dir: Path) -> DataDirectory:
         """Returns the data directory at a path on this host's disk."""

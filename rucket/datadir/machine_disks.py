@@ -17,6 +17,8 @@ import threading
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import DataDirectory
@@ -36,7 +38,6 @@ from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
-    from pathlib import Path
 
     from rucket.datadir.machine_records import DiskRecord, Store
     from rucket.ports.clock import Clock
@@ -80,12 +81,17 @@ class DiskState:
         return not (self.record or self.failure or self.content or self.is_used)
 
 
-def inspect_disk(path: Path) -> DiskState:
-    """Reads the state of a disk. Writes nothing. This call blocks."""
+def inspect_disk(path: Path, *, may_wake: bool = True) -> DiskState:
+    """Reads the state of a disk. Writes nothing. This call blocks.
+
+    Args:
+        may_wake: whether to bypass the page cache. The cache hides a disk that has died or hangs,
+            but not a file system that is unmounted, frozen or shut down.
+    """
     record, is_short = None, False
     try:
         with suppress(FileNotFoundError):
-            text = _read_uncached(path / RECORD_NAME)
+            text = (_read_uncached if may_wake else Path.read_bytes)(path / RECORD_NAME)
             record = decode_record(text, str(path / RECORD_NAME))
             is_short = len(text) < RECORD_SIZE_BYTES_MIN
             _require_writable(path / RECORD_NAME)
@@ -117,7 +123,6 @@ def inspect_disk(path: Path) -> DiskState:
 
 def _read_uncached(file: Path) -> bytes:
     with file.open("rb") as stream:
-        # A cached record would hide a disk that has died or hangs.
         os.posix_fadvise(stream.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         return stream.read()
 
@@ -189,11 +194,13 @@ class DiskSurvey:
         failed_count = sum(each.record is None or bool(each.failure) for each in states.values())
         return self.poll() if slow_count and failed_count > spare_count else states
 
-    def poll(self, timeout_s: float = HANGING_S) -> dict[Path, DiskState]:
+    def poll(self, timeout_s: float = HANGING_S, *, may_wake: bool = True) -> dict[Path, DiskState]:
         """Returns the state of each path. A slow disk keeps its previous state for `HANGING_S`."""
         started_s = self._clock.monotonic_s()
         for path in self._states.keys() - self._running.keys():
-            thread = threading.Thread(target=self._inspect, args=(path,), daemon=True)
+            thread = threading.Thread(
+                target=partial(self._inspect, path, may_wake=may_wake), daemon=True
+            )
             with suppress(RuntimeError):  # There are too many threads. The next poll tries again.
                 thread.start()
                 self._running[path] = thread, started_s
@@ -206,8 +213,8 @@ class DiskSurvey:
                 hanging[path] = replace(_HANGING, record=self._states[path].record)
         return self._states | hanging
 
-    def _inspect(self, path: Path) -> None:
-        self._states[path] = inspect_disk(path)
+    def _inspect(self, path: Path, *, may_wake: bool) -> None:
+        self._states[path] = inspect_disk(path, may_wake=may_wake)
 
 
 _HANGING: Final = DiskState(failure="the disk does not respond", is_hanging=True)

@@ -87,9 +87,13 @@ class RunFile(Generic[T]):
     def await_refresh(self, interval_s: float) -> None:
         """Waits briefly for the next write if the server has just stopped being idle.
 
+        A dormant server is woken, because its file can be arbitrarily old.
+
         Args:
             interval_s: the time between writes while the server is active.
         """
+        if ACTIVITY.is_dormant():
+            ACTIVITY.note()
         with suppress(DeviceError, FileNotFoundError):
             while (awake_s := ACTIVITY.awake_s()) < _REFRESH_S_MAX and not ACTIVITY.is_idle():
                 age_s = (SystemClock().wall_ms() - self._disk.modified_ms(self._path)) / 1000
@@ -136,6 +140,12 @@ def jobs_file(directory: DataDirectory) -> RunFile[tuple[JobStatus, ...]]:
     return RunFile(directory.jobs, tuple[JobStatus, ...], (), directory.disk)
 
 
+def current_jobs(file: RunFile[tuple[JobStatus, ...]]) -> tuple[JobStatus, ...]:
+    """Reads the status of this node's jobs, which is refreshed first after an idle period."""
+    file.await_refresh(JOBS_INTERVAL_S)
+    return file.read()
+
+
 class ClusterJobs(Jobs):
     """Implements the `Jobs` port.
 
@@ -152,8 +162,7 @@ class ClusterJobs(Jobs):
 
     @override
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
-        self._file.await_refresh(JOBS_INTERVAL_S)
-        found: dict[str, tuple[JobStatus, ...] | None] = {self._node: self._file.read()}
+        found: dict[str, tuple[JobStatus, ...] | None] = {self._node: current_jobs(self._file)}
         for peer in () if self._members is None else self._members.peers:
             try:
                 found[peer.name] = peer.jobs()

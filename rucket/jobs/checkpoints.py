@@ -19,7 +19,7 @@ import logging
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError, StorageFullError
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
@@ -120,14 +120,14 @@ class CheckpointJob:
 
         async def step() -> StepResult:
             count = await self.step()
-            is_urgent = state.is_short_of_space and state.hold is None
-            return StepResult(interval_s / (_SHORT_OF_SPACE_SPEEDUP if is_urgent else 1), count)
+            if state.is_short_of_space and state.hold is None:
+                return StepResult(interval_s / _SHORT_OF_SPACE_SPEEDUP, count)
+            return StepResult(interval_s, count) if count else no_work(interval_s)
 
         return Job(
             name=JobName.CHECKPOINTS,
             step=step,
             unit="checkpoints",
-            idle_pause_s=interval_s,
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
             holds=lambda: () if state.hold is None else (state.hold,),

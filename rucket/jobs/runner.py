@@ -58,6 +58,8 @@ _MS_PER_S: Final = 1000
 _STATES: Final = (HoldReason.PAUSED, HoldReason.FAILING)
 """The holds that `JobStatus.state` already shows."""
 
+_HARMLESS: Final = (HoldReason.PAUSED, HoldReason.PLACEMENT_UNSETTLED)
+
 _logger = logging.getLogger(__name__)
 
 
@@ -69,35 +71,46 @@ class StepResult(NamedTuple):
         done_count: The amount of work done, in the job's unit.
         progress: The completed fraction of the current pass, from 0 to 1, or None if unknown.
         may_yield: Whether `Job.yields` applies to this step.
+        is_working: Whether the job is in the middle of its work, which keeps the server active.
+        slack_s: How much longer than `pause_s` the next step may wait on an idle server.
     """
 
     pause_s: float
     done_count: int = 0
     progress: float | None = None
     may_yield: bool = True
+    is_working: bool = False
+    slack_s: float = 0.0
 
 
 Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
 
 
-def paced(step: Callable[[], Awaitable[float]]) -> Step:
-    """Builds a step from a function that returns the delay until the next step."""
+def no_work(poll_s: float, due_s: float = math.inf) -> StepResult:
+    """Returns the result of a step that leaves nothing to do until there is new activity.
 
-    async def run_step() -> StepResult:
-        return StepResult(await step())
+    Args:
+        poll_s: The delay until the next step on an active server.
+        due_s: The time until the next step is needed even without activity.
+    """
+    return StepResult(poll_s, slack_s=max(0.0, due_s - poll_s))
 
-    return run_step
 
-
-def until_idle(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
+def until_idle(
+    interval_s: float, work: Callable[[], Awaitable[int]], *, awaits_activity: bool = False
+) -> Step:
     """Builds a step from a function that returns the amount of work done.
 
     The step repeats immediately while there is work, and otherwise after `interval_s`.
+
+    Args:
+        awaits_activity: Whether only activity on this server creates work. See `no_work`.
     """
 
     async def run_step() -> StepResult:
-        count = await work()
-        return StepResult(0.0 if count else interval_s, count)
+        if count := await work():
+            return StepResult(0.0, count)
+        return no_work(interval_s) if awaits_activity else StepResult(interval_s)
 
     return run_step
 
@@ -130,9 +143,6 @@ class Job:
             pause is constant.
         corruption_retry_s: The pause after a step that found corruption.
         leader_poll_s: The interval at which a follower checks whether it has become the leader.
-        idle_pause_s: The pause after a step that found no work, for a job whose work results from
-            activity. On an idle server, this pause lasts until the next activity or slow poll.
-            None means that all pauses are deadlines.
         prepare: Runs once on each node, before the first step.
         stand_by: Called while another node is the leader.
         run_now: Schedules all postponed work to run immediately. Called when an operator starts the
@@ -152,7 +162,6 @@ class Job:
     retry_s_max: float = 0.0
     corruption_retry_s: float = CORRUPTION_RETRY_S
     leader_poll_s: float = LEADER_POLL_S
-    idle_pause_s: float | None = None
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
     run_now: Callable[[], None] = lambda: None
@@ -242,14 +251,8 @@ class _JobRun:
 
     @property
     def is_troubled(self) -> bool:
-        """Whether the job is failing, or is held by something other than an operator."""
-        return any(reason is not HoldReason.PAUSED for reason, _ in self.holds)
-
-    def awaits_activity(self, pause_s: float) -> bool:
-        """Returns whether the job has no work until something happens on the server."""
-        is_without_work = self.state is JobState.WAITING and pause_s == self.job.idle_pause_s
-        is_waiting = is_without_work or self.state is JobState.ELSEWHERE
-        return is_waiting and not (self.holds or self.is_requested)
+        """Whether the job is failing, or is held by something other than an operator or a timer."""
+        return any(reason not in _HARMLESS for reason, _ in self.holds)
 
     def wake(self) -> None:
         """Interrupts the current pause."""
@@ -347,19 +350,16 @@ class Runner:
     async def _run(self, run: _JobRun) -> NoReturn:
         await self._pause(run, run.job.initial_delay_s)
         while True:
-            pause_s = await self._run_once(run)
+            result = await self._run_once(run)
             run.update_holds(self._ports.clock.wall_ms())
-            if run.is_troubled:
+            if result.is_working or result.done_count or run.is_troubled:
                 self._ports.tasks.note_activity()
-            await self._pause(run, pause_s)
-            if run.awaits_activity(pause_s):
-                await self._ports.tasks.wait_while_idle()
+            await self._pause(run, result.pause_s)
+            if result.slack_s and not (run.holds or run.is_requested):
+                await self._ports.tasks.wait_while_idle(result.slack_s)
 
-    async def _run_once(self, run: _JobRun) -> float:
-        """Runs a step unless the job is paused or belongs on another node.
-
-        Returns the number of seconds to wait before the next step.
-        """
+    async def _run_once(self, run: _JobRun) -> StepResult:
+        """Runs a step unless the job is paused or belongs on another node."""
         job = run.job
         is_requested, run.is_requested = run.is_requested, False
         try:
@@ -367,16 +367,16 @@ class Runner:
                 self._check_switches()
             if self._is_paused(run):
                 run.state = JobState.PAUSED
-                return math.inf
+                return StepResult(math.inf)
             if job.prepare is not None and not run.is_prepared:
                 await job.prepare()
                 run.is_prepared = True
             if job.leader_only and not await self._is_leader():
                 run.state, run.stopped_by = JobState.ELSEWHERE, None
                 job.stand_by()
-                return job.leader_poll_s
+                return no_work(job.leader_poll_s)
             if self._is_paused(run):  # The job was paused during the leader check.
-                return 0.0
+                return StepResult(0.0)
             run.state = JobState.RUNNING
             if is_requested:
                 job.run_now()
@@ -384,20 +384,18 @@ class Runner:
         except HeldError as error:
             run.state, run.stopped_by = JobState.WAITING, error.hold
             run.error_reporter.report(error)
-            return self._retry_s(run, error)
+            return StepResult(self._retry_s(run, error))
         except OperatingError as error:
             run.stopped_by = Hold(HoldReason.FAILING, str(error))
             self._record_failure(run, str(error))
             run.error_reporter.report(error)
-            return self._retry_s(run, error)
+            return StepResult(self._retry_s(run, error))
         self._record_result(run, result)
-        return result.pause_s
+        return result
 
     def _record_result(self, run: _JobRun, result: StepResult) -> None:
         run.retry_s, run.stopped_by = run.job.retry_s, None
         run.done_count += result.done_count
-        if result.done_count:
-            self._ports.tasks.note_activity()
         run.progress = result.progress
         if result.pause_s:
             run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING

@@ -7,6 +7,7 @@ every interleaving can be replayed.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -80,8 +81,8 @@ class Tasks(Protocol):
         """Sleeps for the given number of seconds."""
         ...
 
-    async def wait_while_idle(self) -> None:
-        """Waits for activity or for the next slow poll, if the server is idle.
+    async def wait_while_idle(self, timeout_s: float = math.inf) -> None:
+        """Waits for activity, the next slow poll or the timeout, if the server is idle.
 
         If the server is active, the call returns without suspending the task.
         """
@@ -92,7 +93,7 @@ class Tasks(Protocol):
         ...
 
     def is_dormant(self) -> bool:
-        """Returns whether this is an idle single server, which must not write to its disks."""
+        """Returns whether the server is idle and must let its disks sleep."""
         ...
 
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
@@ -149,13 +150,19 @@ class Tasks(Protocol):
         ...
 
 
-async def next_poll(tasks: Tasks, interval_s: float) -> None:
-    """Waits for `interval_s`, and then for as long as the server is idle.
+async def next_poll(tasks: Tasks, interval_s: float, slack_s: float = math.inf) -> None:
+    """Waits for `interval_s`, and then for up to `slack_s` while the server is idle.
 
     Use this in a loop that polls for the effects of requests, commits or other noted activity.
     """
     await tasks.sleep(interval_s)
-    await tasks.wait_while_idle()
+    await tasks.wait_while_idle(slack_s)
+
+
+async def wait_while_dormant(tasks: Tasks) -> None:
+    """Waits until the server may use its disks. Slow polls do not end this wait."""
+    while tasks.is_dormant():
+        await tasks.wait_while_idle()
 
 
 async def for_each_concurrently(

@@ -115,11 +115,11 @@ class AsyncioTasks:
         """See `Tasks.sleep`."""
         await asyncio.sleep(seconds)
 
-    async def wait_while_idle(self) -> None:
+    async def wait_while_idle(self, timeout_s: float = math.inf) -> None:
         """See `Tasks.wait_while_idle`."""
-        if pause_s := _poll_pause_s():
+        if timeout_s == math.inf and (pause_s := _poll_pause_s()):
             await asyncio.sleep(pause_s)
-        await ACTIVITY.wait_while_idle()
+        await ACTIVITY.wait_while_idle(timeout_s)
 
     def note_activity(self) -> None:
         """See `Tasks.note_activity`."""

@@ -9,7 +9,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.model.errors import OperatingError
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_poll, wait_while_dormant
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -97,5 +97,7 @@ async def publish_watermark_periodically(
         await next_poll(context.tasks, PUBLISH_INTERVAL_S)
         if context.readers.has_open_reads:
             context.tasks.note_activity()
-        if not context.tasks.is_dormant():
-            await publish_watermark(context, publisher, stalls)
+        if context.tasks.is_dormant():
+            await wait_while_dormant(context.tasks)
+            stalls = StallDetector(context)  # The dormant period must not count as a stall.
+        await publish_watermark(context, publisher, stalls)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 import urllib.request
 from contextlib import ExitStack, suppress
@@ -15,7 +16,9 @@ from rucket.runtime.system import SystemClock
 from tests.support.clients import client_of
 from tests.support.cluster import QUICK_REBALANCING, Cluster, blob_files_of
 from tests.support.forked_rucket import run_rucket
+from tests.support.machine import machine_on
 from tests.support.polling import wait_until
+from tests.support.regions import NAMES, Regions
 from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
@@ -46,10 +49,10 @@ def _admin(server: RucketProcess, *arguments: str) -> Any:
     return json.loads(run_rucket(*command, environment=environment).stdout)
 
 
-def _writes(server: RucketProcess) -> object:
+def _writes(server: RucketProcess, directory: Path | None = None) -> object:
     """Returns a value that changes with every write, including a write to an unnamed file."""
     times_ns = {}
-    for path in server.data_dir.rglob("*"):
+    for path in (directory or server.data_dir).rglob("*"):
         with suppress(FileNotFoundError):
             times_ns[path] = path.stat().st_ctime_ns
     return times_ns, [each.io_counters().write_bytes for each in server.processes()]
@@ -115,6 +118,90 @@ def test_an_idle_server_sleeps_until_a_request_wakes_all_of_its_processes(tmp_pa
 
         # The requests keep the server active, because its idle time is so short here.
         wait_until(lambda: s3.list_buckets() and not blob.exists(), "the blob is removed")
+
+
+def _is_idle(directory: Path) -> bool:
+    """Returns whether the gateways below a directory have stopped publishing their watermarks."""
+
+    def watermarks() -> list[bytes]:
+        return [file.read_bytes() for file in sorted(directory.glob("**/run/leases/*"))]
+
+    before = watermarks()
+    time.sleep(2 * _WINDOW_S)
+    return bool(before) and watermarks() == before
+
+
+@pytest.mark.slow
+def test_an_idle_machine_leaves_its_disks_alone_and_stays_truthful(tmp_path: Path) -> None:
+    disks = tmp_path / "disks"
+    paths = [disks / f"data{number}" for number in range(4)]
+    machine = machine_on(tmp_path, paths, storage={"assume_separate_disks": True})
+    machine.timers = _SHORT_TIMERS | {
+        "rucket.runtime.activity.IDLE_AFTER_S": 8.0,
+        "rucket.runtime.activity.SERVER_POLL_S": 4.0,
+        "rucket.daemon.telemetry.tolerance_watch.INTERVAL_S": 1.0,
+        "rucket.service.admin.problems.STATUS_AGE_MS_MAX": 8000,
+    }
+
+    def accesses() -> object:
+        supervisor = min(machine.processes(), key=lambda each: each.create_time())
+        return _writes(machine, disks), supervisor.io_counters().read_bytes
+
+    def sleeps_and_tolerates_a_failure() -> bool:
+        before = accesses()
+        for _ in range(12):
+            time.sleep(1)
+            if accesses() != before:
+                return False
+        is_tolerant = re.search(r'tolerated_disk_failures\{.*"all".* 1', machine.metrics())
+        return bool(is_tolerant) and accesses() == before
+
+    def is_idle() -> bool:
+        return _is_idle(disks)
+
+    with machine:
+        s3 = client_of(machine)
+        s3.create_bucket(Bucket="photos")
+        s3.put_object(Bucket="photos", Key="a", Body=bytes(2_000_000))
+        wait_until(sleeps_and_tolerates_a_failure, "the disks are left alone", timeout_s=300)
+
+        assert _admin(machine, "status")["object_count"] == 1
+        s3.put_object(Bucket="photos", Key="b", Body=bytes(2_000_000))
+
+        wait_until(is_idle, "the machine is idle again", timeout_s=180)
+        gateway = next(each for each in machine.processes() if "gateway" in each.name())
+        gateway.suspend()
+        wait_until(lambda: not is_idle(), "a frozen gateway wakes the machine")
+        gateway.resume()
+
+        wait_until(is_idle, "the machine has recovered", timeout_s=180)
+        paths[3].rename(tmp_path / "pulled")
+        wait_until(
+            lambda: not is_idle(), "a missing disk wakes the machine", retry_on=FileNotFoundError
+        )
+
+
+@pytest.mark.slow
+def test_idle_regions_wake_each_other_for_a_write_and_for_an_outage(tmp_path: Path) -> None:
+    regions = Regions(tmp_path)
+    for server in regions.servers.values():
+        server.timers = {
+            "rucket.runtime.activity.IDLE_AFTER_S": 5.0,
+            "rucket.runtime.activity.CLUSTER_POLL_S": 1e9,
+        }
+
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        eu.create_bucket(Bucket="photos")
+        wait_until(lambda: us.list_buckets()["Buckets"], "the bucket is replicated")
+        wait_until(lambda: _is_idle(tmp_path), "both regions are idle", timeout_s=180)
+
+        eu.put_object(Bucket="photos", Key="a", Body=bytes(2_000_000))
+        wait_until(lambda: blob_files_of(regions.servers[NAMES[1]], 100_000), "the object arrives")
+
+        wait_until(lambda: _is_idle(tmp_path), "both regions are idle again", timeout_s=180)
+        regions.servers[NAMES[1]].kill()
+        wait_until(lambda: not _is_idle(tmp_path), "the other region notices the outage")
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tests.simulator.activity import SimulatedActivity
 from tests.simulator.disk import SimulatedDevice
 from tests.simulator.index import SimulatedIndexFile
 from tests.simulator.process import Process, SimulatedClock
@@ -38,6 +39,7 @@ class SimulatedMachine:
         self.scheduler = scheduler
         self.name = name
         self.clock = SimulatedClock(scheduler, name, clock_step_ms_max)
+        self.activity = SimulatedActivity(scheduler)
         self.device = SimulatedDevice(scheduler, self.clock, name)
         self.index_file = SimulatedIndexFile(scheduler, name)
         self.device.crash_point = self.pass_crash_point
@@ -52,6 +54,8 @@ class SimulatedMachine:
         """A new process."""
         self.start_count += 1
         process = Process(self.scheduler, f"{name}.{self.start_count}")
+        process.activity = self.activity
+        self.activity.note()
         self._processes = [*(known for known in self._processes if known.alive), process]
         return process
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError
+from tests.simulator.activity import SimulatedActivity
 from tests.simulator.errors import Cancelled, ProcessKilled
 
 if TYPE_CHECKING:
@@ -30,11 +32,13 @@ class Process:
             nobody awaits it, the run fails.
         deferred: the tasks and timers that became due while the process was paused, in order.
         loop_paths: the directories that the process may use on its event loop.
+        activity: shared with the other processes of the same server.
     """
 
     def __init__(self, scheduler: Scheduler, name: str) -> None:
         self.name = name
         self.alive = True
+        self.activity = SimulatedActivity(scheduler)
         self.loop_paths: tuple[str, ...] = ()
         self.is_paused = False
         self.deferred: list[Callable[[], None]] = []
@@ -134,15 +138,17 @@ class SimulatedTasks:
         self._process.check_alive()
         return self._scheduler.promise(f"a promise of {self._process.name}")
 
-    async def wait_while_idle(self) -> None:
-        """See `Tasks.wait_while_idle`. A simulated server is always active."""
+    async def wait_while_idle(self, timeout_s: float = math.inf) -> None:
+        """See `Tasks.wait_while_idle`."""
+        await self._process.activity.wait_while_idle(timeout_s)
 
     def note_activity(self) -> None:
         """See `Tasks.note_activity`."""
+        self._process.activity.note()
 
     def is_dormant(self) -> bool:
         """See `Tasks.is_dormant`."""
-        return False
+        return self._process.activity.is_dormant()
 
     async def sleep(self, seconds: float) -> None:
         """See `Tasks.sleep`."""

@@ -690,7 +690,8 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._broadcast_record_numbers()
             if self._batches.is_due(member):
                 self._wake()
-        self._leadership.review(member, self._nodes)
+        if not self._tasks.is_dormant():  # Dormant nodes share one clock, and use no disk.
+            self._leadership.review(member, self._nodes)
         if member.is_leader and member.has_applied_current_term:
             self._divergence.reject_diverged(member)
             self._notify_learners(member)

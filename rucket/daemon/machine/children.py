@@ -168,6 +168,19 @@ class Node(Child):
         super().record_exit(now, code)
         self._close_listeners()
 
+    @property
+    def process_names(self) -> list[str]:
+        """The names of the node's processes."""
+        return [f"{self.name}/{each}" for each in ("node", "maintenance", *self._gateways)]
+
+    def is_healthy(self, now: float) -> bool:
+        """Returns whether each gateway has recently found that the node can serve requests."""
+        checks = (self._board.readiness[self.name, name].read() for name in self._gateways)
+        return self.is_ready and all(
+            each.service is not Service.NOTHING and now - each.checked_s < SILENT_S / 2
+            for each in checks
+        )
+
     def withdraw_frozen_gateways(self, now: float) -> None:
         """Takes each silent gateway off the port while another node answers.
 

@@ -30,9 +30,10 @@ from rucket.daemon.machine_board import MachineBoard
 from rucket.daemon.process_slot import exited_cleanly
 from rucket.daemon.shutdown import DUPLICATE_SIGNAL_S, KILL_WAIT_S
 from rucket.daemon.siblings import DrainBarrier
-from rucket.daemon.supervisor import receive_signals
+from rucket.daemon.supervisor import receive_signals, track_activity
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
+from rucket.runtime.activity import ACTIVITY
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 POLL_INTERVAL_S: Final = 1.0
+DORMANT_POLL_INTERVAL_S: Final = 5.0
 _POLL_WAIT_S: Final = 0.2
 
 _log = get_logger(__name__)
@@ -109,15 +111,22 @@ class MachineSupervisor:
             for child in self._children:
                 stack.callback(child.kill, 0.0)
             signals = receive_signals(stack)
+            names = [name for node in self._nodes for name in node.process_names]
+            stack.enter_context(track_activity(self._settings, ["supervisor", *names]))
+            wakeup = ACTIVITY.descriptors["supervisor"]
             while self._stopping_since is None or any(each.process for each in self._children):
                 if self._stopping_since is None:
                     self._advance()
                 waiting = select.poll()
                 waiting.register(signals, select.POLLIN)
+                waiting.register(wakeup, select.POLLIN)
                 for child in self._children:
                     if child.process is not None and not child.process.has_closed_pipe:
                         waiting.register(child.process.output_descriptor, select.POLLIN)
-                waiting.poll(POLL_INTERVAL_S * 1000)
+                wait_s = DORMANT_POLL_INTERVAL_S if ACTIVITY.is_dormant() else POLL_INTERVAL_S
+                waiting.poll(wait_s * 1000)
+                with suppress(BlockingIOError):
+                    os.eventfd_read(wakeup)
                 with suppress(BlockingIOError):
                     self._handle_signals(signals.recv(4096))
                 for child in self._children:
@@ -150,6 +159,9 @@ class MachineSupervisor:
                 }
                 main = partial(serve_machine_metrics, self._settings.metrics_address, instances)
                 self._start(child, partial(child.fork, main))
+        is_healthy = self._disks.has_all_disks and all(it.is_healthy(now) for it in self._nodes)
+        if self._rebuilding.needs_progress or not is_healthy:
+            ACTIVITY.note()
         # A node probes its missing disk at startup, which blocks for as long as that disk hangs.
         complete = [each for each in self._nodes if each.plan and not each.plan.absent]
         expected = [each for each in complete + self._metrics if each.process and not each.failure]
@@ -159,7 +171,7 @@ class MachineSupervisor:
             self._announce = None
 
     def _check_disks(self) -> None:
-        self._disks.update(self._survey.poll(_POLL_WAIT_S))
+        self._disks.update(self._survey.poll(_POLL_WAIT_S, may_wake=not ACTIVITY.is_dormant()))
         progress = {
             node.name: self._board.progress[node.name].read()
             for node in self._nodes

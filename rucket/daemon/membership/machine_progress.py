@@ -13,6 +13,7 @@ from rucket.cluster.log.voters import target_voter_count
 from rucket.model.errors import OperatingError
 from rucket.ports.cluster import VOTING_ROLES
 from rucket.ports.machine import NodeProgress
+from rucket.ports.tasks import next_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,7 +45,6 @@ async def report_progress(context: ServiceContext, machine: Machine, work: Local
     assert cluster is not None, "the nodes of a machine form a cluster"
     while True:
         if machine.view().needs_progress:
-            tasks.note_activity()
             asked_s = context.clock.monotonic_s()
             with suppress(OperatingError, TimeoutError):
                 view = await tasks.within(_WAIT_S_MAX, _confirmed_view(cluster))
@@ -53,7 +53,7 @@ async def report_progress(context: ServiceContext, machine: Machine, work: Local
                 drained = await tasks.run_blocking(work.find_drained)
                 states = work.has_copied(), has_encoded, not all(drained), any(drained)
                 machine.report(NodeProgress(asked_s, is_complete, *states))
-        await tasks.sleep(POLL_INTERVAL_S)
+        await next_poll(tasks, POLL_INTERVAL_S)
 
 
 async def _confirmed_view(cluster: Cluster) -> ClusterView:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.health_metrics import SLOW_DISK_S
+from rucket.ports.tasks import wait_while_dormant
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -52,8 +53,7 @@ async def probe_disk(
         if is_suspect or was_slow:
             tasks.note_activity()
         await tasks.sleep(_CONFIRMATION_INTERVAL_S if is_suspect else INTERVAL_S)
-        while tasks.is_dormant():
-            await tasks.wait_while_idle()
+        await wait_while_dormant(tasks)
         try:
             recent_s.append(await tasks.run_blocking(probe))
         except (OperatingError, FileNotFoundError):  # Full and failed disks have their own alerts.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.tolerance_metrics import ToleranceFigures, ToleranceMetrics
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_poll, wait_while_dormant
 from rucket.service.admin.failure_tolerance import cluster_view, node_statuses, tolerance_bounds
 
 if TYPE_CHECKING:
@@ -28,6 +28,8 @@ async def watch_tolerance(
     while True:
         metrics.record(await _measure(context, monitoring, preferred))
         await next_poll(context.tasks, INTERVAL_S)
+        # Dormant nodes publish no status. The figures still hold, because a failure wakes them.
+        await wait_while_dormant(context.tasks)
 
 
 async def _measure(

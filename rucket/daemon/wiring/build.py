@@ -58,7 +58,6 @@ from rucket.net.commits.commit_server import CommitServer
 from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.observe.metrics.server_metrics import WalMetrics
-from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
@@ -425,7 +424,7 @@ def build_watermark_reader(settings: Settings, host: Host = SYSTEM_HOST) -> Wate
     """Builds the reader for the garbage collection watermarks of all gateway processes."""
     stale_after_s = settings.storage.garbage.reader_lease_s
     directory = settings.storage.directory.watermarks
-    return WatermarkFiles(host.open_disk(), directory, host.clock, stale_after_s, ACTIVITY.awake_s)
+    return WatermarkFiles(host.open_disk(), directory, host.clock, stale_after_s, host.awake_s)
 
 
 def build_bucket_logs(

@@ -44,6 +44,7 @@ from rucket.daemon.wiring.pacing import build_governor
 from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.run_files import (
     absent_replicas_file,
+    current_jobs,
     jobs_file,
     peer_health_file,
     peer_space_file,
@@ -182,15 +183,14 @@ def connect_cluster(
                 write_report=health.write,
                 write_space=space.write,
                 bulk_thread_count=min(math.ceil(read_limits().cores), _BULK_THREAD_COUNT_MAX),
-                on_failed_peer=ACTIVITY.note,
+                activity=ACTIVITY,
                 tick=RUNNING_TIME.tick,
             )
         else:
             watch = PeerMonitor(
                 read_report=health.read,
                 read_space=space.read,
-                block_while_idle=ACTIVITY.block_while_idle,
-                on_failed_peer=ACTIVITY.note,
+                activity=ACTIVITY,
                 tick=RUNNING_TIME.tick,
             )
 
@@ -281,7 +281,7 @@ async def serve_replicas(
         repair_work_file(directory).read,
         partial(total_disk_usage, DeviceWatch(str(settings.storage.data_dir))),
         partial(read_log_for_peers, partial(open_log, settings), open_index),
-        jobs_file(directory).read,
+        partial(current_jobs, jobs_file(directory)),
         partial(permit_peer_deletion, context),
         GroupDigestVerifier(local, lambda: closing(open_blocking_index(settings))),
         MonitoringFiles(directory, context.clock).respond,
@@ -415,6 +415,7 @@ def build_replica_repair(
         _IDLE_INTERVAL_S,
         throttle,
         clock=clock,
+        is_routine_scan=True,
     )
     jobs = [
         repair.job(_RETRY_S),

@@ -80,9 +80,9 @@ def build_garbage_job(settings: Settings, ports: JobPorts) -> Job:
         unreachable_s_max = min(
             settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s
         )
-        members = ports.cluster.members
+        members, awake_s = ports.cluster.members, ports.resources.host.awake_s
         lowest_watermark_hlc = cluster_watermark(
-            lowest_watermark_hlc, members, ports.context.clock, unreachable_s_max
+            lowest_watermark_hlc, members, ports.context.clock, unreachable_s_max, awake_s
         )
     collector = GarbageCollector(ports.context, lowest_watermark_hlc)
 

@@ -111,11 +111,10 @@ def replication_job(
     return Job(
         name=JobName.BUCKET_REPLICATION,
         part=part,
-        step=until_idle(_POLL_INTERVAL_S, replicate),
+        step=until_idle(_POLL_INTERVAL_S, replicate, awaits_activity=is_local),
         leader_only=True,
         retry_s=_RETRY_S_MIN,
         retry_s_max=_RETRY_S_MAX,
-        idle_pause_s=_POLL_INTERVAL_S if is_local else None,
         stand_by=holds.clear,
         holds=holds.values,
     )

@@ -22,7 +22,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.buckets.configurations import (
     LOGGING,
     BucketLoggingStatus,
@@ -121,11 +121,9 @@ class AccessLogDelivery:
 
         async def deliver() -> StepResult:
             await self.step()
-            return StepResult(_INTERVAL_S)
+            return no_work(_INTERVAL_S)
 
-        return Job(
-            name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S, idle_pause_s=_INTERVAL_S
-        )
+        return Job(name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S)
 
     async def step(self) -> None:
         """Delivers the completed files.

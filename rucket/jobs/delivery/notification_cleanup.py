@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.delivery.log_follower import end_stream
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import DeliveryFailedError
 from rucket.ports.jobs import JobName
 from rucket.service.commits import store_notes
@@ -93,7 +93,6 @@ class NotificationCleanup:
             leader_only=True,
             retry_s=_INTERVAL_S,
             leader_poll_s=_INTERVAL_S,
-            idle_pause_s=_INTERVAL_S,
             stand_by=self._stand_by,
         )
 
@@ -113,7 +112,7 @@ class NotificationCleanup:
                 failure = error
         if failure is not None and not is_busy:
             raise failure
-        return StepResult(0.0 if is_busy else _INTERVAL_S)
+        return StepResult(0.0) if is_busy else no_work(_INTERVAL_S)
 
     def _stand_by(self) -> None:
         for delivery, _ in self._undefined.values():

@@ -17,7 +17,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import (
     CorruptionError,
     EncryptionKeyError,
@@ -85,7 +85,6 @@ def rotation_job(
     return Job(
         name=JobName.KEY_ROTATION,
         step=passes.step,
-        idle_pause_s=_POLL_S,
         unit="data keys",
         leader_only=True,
         retry_s=_RETRY_S,
@@ -113,7 +112,7 @@ class _RotationPasses:
         if is_counting and usage.uncounted_from is not None:
             return await self._count(usage)
         if active != self._ring.active.key_id:
-            return StepResult(_POLL_S)
+            return no_work(_POLL_S)
         previous = [key_id for key_id in self._ring.key_ids[1:] if usage.row_count(key_id)]
         if not previous:
             # The active key cannot change until this node restarts with a different first key.

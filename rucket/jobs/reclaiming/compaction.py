@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, runtime_checkable
 
 from rucket.jobs.pacing.throttle import Pacer
-from rucket.jobs.runner import Job, paced
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.ports.index import Table
 from rucket.ports.tasks import next_poll
@@ -113,6 +113,7 @@ class PacedCompaction:
         idle_s: The pause after a pass.
         throttle: The I/O budget shared with other jobs.
         clock, governor: See `Pacer`.
+        is_routine_scan: Whether a pass usually only reads, and so need not wake an idle server.
     """
 
     def __init__(
@@ -125,7 +126,9 @@ class PacedCompaction:
         *,
         clock: Clock | None = None,
         governor: Governor | None = None,
+        is_routine_scan: bool = False,
     ) -> None:
+        self._is_routine_scan = is_routine_scan
         self._tasks = tasks
         self._compactions = compactions
         self._pacer = Pacer(clock, bytes_per_s_max, throttle, governor)
@@ -143,19 +146,15 @@ class PacedCompaction:
         holding = [each for each in self._compactions if isinstance(each, ReportsHolds)]
         return Job(
             name=name,
-            step=paced(self.step),
+            step=self.step,
             retry_s=IDLE_INTERVAL_S if retry_s is None else retry_s,
             corruption_retry_s=RETRY_S if retry_s is None else retry_s,
             yields=yields,
-            idle_pause_s=self._idle_s,
             holds=lambda: [hold for each in holding for hold in each.holds()],
         )
 
-    async def step(self) -> float:
+    async def step(self) -> StepResult:
         """Performs a bounded amount of work.
-
-        Returns:
-            The number of seconds to wait before the next step.
 
         Raises:
             CorruptionError, DeviceError, StorageFullError: See `Compaction.step`. The next step
@@ -170,6 +169,5 @@ class PacedCompaction:
             if not size_bytes:
                 self._current = (self._current + 1) % len(self._compactions)
         if size_bytes:
-            self._tasks.note_activity()
-            return self._pacer.pause_s(size_bytes)
-        return 0.0 if self._current else self._idle_s
+            return StepResult(self._pacer.pause_s(size_bytes), is_working=not self._is_routine_scan)
+        return StepResult(0.0) if self._current else no_work(self._idle_s)

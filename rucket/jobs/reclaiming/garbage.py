@@ -80,12 +80,11 @@ def garbage_job(
     """
     return Job(
         name=JobName.GARBAGE,
-        step=until_idle(interval_s, collect),
+        step=until_idle(interval_s, collect, awaits_activity=True),
         unit="blobs",
         leader_only=True,
         retry_s=interval_s,
         leader_poll_s=interval_s,
-        idle_pause_s=interval_s,
         holds=holds,
     )
 

@@ -18,7 +18,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket import removal
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
@@ -95,7 +95,6 @@ class MissedDeletions:
             step=self.step,
             unit="records",
             retry_s=INTERVAL_S,
-            idle_pause_s=INTERVAL_S,
         )
 
     async def step(self) -> StepResult:
@@ -108,7 +107,7 @@ class MissedDeletions:
         entries = await tasks.run_blocking(self._read, applied, applied_hlc)
         if not entries:
             await self._save_position(applied)
-            return StepResult(INTERVAL_S)
+            return no_work(INTERVAL_S)
         permit = await tasks.run_blocking(removal.permit_collected, entries)
         parts = permit.by_device(context.blobs.device_of)
 
@@ -149,7 +148,7 @@ class MissedDeletions:
                 self._position = min(self._position, position)
 
     async def _save_position(self, applied: int) -> None:
-        if self._bookmark is None:
+        if self._bookmark is None or self._context.tasks.is_dormant():
             return
         now_s = self._context.clock.monotonic_s()
         if self._unsettled is not None:

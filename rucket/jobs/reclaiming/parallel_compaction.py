@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S, RETRY_S, reporting_vanished_devices
-from rucket.jobs.runner import Job, paced
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
@@ -48,14 +48,13 @@ class ParallelCompaction:
         """Returns the compaction job."""
         return Job(
             name=JobName.COMPACTION,
-            step=paced(self.step),
+            step=self.step,
             retry_s=IDLE_INTERVAL_S,
-            idle_pause_s=IDLE_INTERVAL_S,
             corruption_retry_s=RETRY_S,
         )
 
-    async def step(self) -> float:
-        """Advances each device whose pause has ended. Returns the delay until the next step.
+    async def step(self) -> StepResult:
+        """Advances each device whose pause has ended.
 
         Raises:
             OperatingError: The pass of a device has failed. The error is raised at the end of the
@@ -68,11 +67,12 @@ class ParallelCompaction:
         due = [number for number, due_s in self._due_s.items() if due_s <= until_s]
         await for_each_concurrently(self._tasks, due, self._advance, len(due))
         if self._due_s:
-            return max(0.0, min(self._due_s.values()) - self._clock.monotonic_s())
+            pause_s = max(0.0, min(self._due_s.values()) - self._clock.monotonic_s())
+            return StepResult(pause_s, is_working=True)
         error, self._error = self._error, None
         if error is not None:
             raise error
-        return IDLE_INTERVAL_S
+        return no_work(IDLE_INTERVAL_S)
 
     async def _advance(self, number: int) -> None:
         started_s, size_bytes = self._clock.monotonic_s(), 0
@@ -84,7 +84,6 @@ class ParallelCompaction:
         if not size_bytes:
             del self._due_s[number]
             return
-        self._tasks.note_activity()
         now_s = self._clock.monotonic_s()
         elapsed_s = now_s - started_s
         pause_s = min(size_bytes / BYTES_PER_S_MIN - elapsed_s, elapsed_s)

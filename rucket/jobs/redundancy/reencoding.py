@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.reclaiming.compaction import referenced_blobs
 from rucket.jobs.redundancy.uncollected import UncollectedBlobs
-from rucket.jobs.runner import Job, paced
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import (
     CorruptionError,
     DeviceUnavailableError,
@@ -239,12 +239,11 @@ class ReencodeJob:
         """Returns the re-encoding job."""
         return Job(
             name=JobName.RE_ENCODING,
-            step=paced(self.step),
+            step=self.step,
             leader_only=True,
             yields=True,
             retry_s=RETRY_S,
             corruption_retry_s=RETRY_S,
-            idle_pause_s=_CHANGE_POLL_INTERVAL_S,
             stand_by=self.reset,
             run_now=self._scan_soon,
             holds=lambda: () if self._failure is None else (self._failure,),
@@ -259,11 +258,8 @@ class ReencodeJob:
         self._failure, self.has_widened = None, False
         self._report_remaining(0)
 
-    async def step(self) -> float:
+    async def step(self) -> StepResult:
         """Performs a bounded amount of scanning, or re-encodes a few blobs at the same time.
-
-        Returns:
-            The number of seconds to wait before the next step.
 
         Raises:
             OperatingError: A blob cannot be read, written or committed. The next step skips the
@@ -279,9 +275,14 @@ class ReencodeJob:
             self._candidates, self.has_widened = None, False
         if self._candidates is None:
             if self._context.clock.monotonic_s() < self._next_s:
-                return _CHANGE_POLL_INTERVAL_S
+                return no_work(_CHANGE_POLL_INTERVAL_S)
             await self._poll()
-            return 0.0
+            return StepResult(0.0)
+        return StepResult(await self._continue_scan())
+
+    async def _continue_scan(self) -> float:
+        """Handles the next candidates, and returns the pause after the step."""
+        assert self._candidates is not None, "a scan is in progress"
         started_s = self._context.clock.monotonic_s()
         try:
             concurrency = 1 if self._governor is None else self._governor.concurrency

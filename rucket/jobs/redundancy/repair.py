@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from rucket.jobs.pacing.concurrent_steps import advance_concurrently
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.reclaiming.compaction import reporting_vanished_devices
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.algorithms.work_queue import BYTES_PER_STEP
 from rucket.ports.jobs import JobName
 
@@ -117,7 +117,6 @@ class RepairJob:
             retry_s=retry_s,
             corruption_retry_s=retry_s,
             yields=True,
-            idle_pause_s=self._idle_s,
             holds=self._repairer.holds,
         )
 
@@ -136,7 +135,9 @@ class RepairJob:
             cost_bytes = await self._tasks.run_blocking(repairer.step, concurrency)
         done_bytes = repairer.repaired_bytes - before_bytes
         if not (cost_bytes or repairer.queue):
-            return StepResult(self._idle_s, done_bytes)
+            if done_bytes or repairer.is_repairing:
+                return StepResult(self._idle_s, done_bytes, is_working=True)
+            return no_work(self._idle_s)
         if concurrency > 1:
             cost_bytes += await advance_concurrently(
                 self._tasks, repairer.queue, concurrency, should_stop
@@ -147,7 +148,7 @@ class RepairJob:
         if self._is_governed():
             pause_s = max(pause_s, self._governor.pause_s(now_s() - started_s))
         may_yield = not (self._is_automatic or self._is_urgent())
-        return StepResult(pause_s, done_bytes, may_yield=may_yield)
+        return StepResult(pause_s, done_bytes, may_yield=may_yield, is_working=True)
 
     def _is_urgent(self) -> bool:
         return self._has_priority or self._repairer.is_urgent

@@ -27,7 +27,7 @@ from rucket.jobs.regions.comparison_pass import (
     ComparisonUnsupportedError,
     ReplicationBehindError,
 )
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from rucket.state.commands import StreamNote
 
 _POLL_INTERVAL_S: Final = 1.0
+_IDLE_POLL_INTERVAL_S: Final = 5.0
 _OBSTACLE_GRACE_S: Final = 5.0
 """How long an obstacle must last before it is reported, which allows for a leader election."""
 
@@ -252,7 +253,7 @@ class RegionComparison:
         if self._pass is None:
             peer = await self._poll_peer()
             if not self._is_due(self._read(), peer):
-                return StepResult(_POLL_INTERVAL_S)
+                return no_work(_POLL_INTERVAL_S, _IDLE_POLL_INTERVAL_S)
             if self._context.index.read(may_have_unrecorded_changes):
                 await record_deleted_keys(self._context)
             self._pass = self._begin(self._read(), peer)

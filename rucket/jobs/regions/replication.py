@@ -34,7 +34,7 @@ from rucket.jobs.regions.ports import StreamPorts
 from rucket.jobs.regions.retries import Retries
 from rucket.jobs.regions.status import Phase, StreamStatus
 from rucket.jobs.regions.withholding import Withholding
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
     LogPositionLostError,
@@ -162,7 +162,7 @@ class RegionStream:
         async def replicate() -> StepResult:
             nonlocal has_joined
             has_joined = has_joined or await join_if_new(self._ports.gateway)
-            return StepResult(await self.step() if has_joined else _RETRY_S)
+            return await self.step() if has_joined else StepResult(_RETRY_S)
 
         return Job(
             name=JobName.REGION_REPLICATION,
@@ -186,8 +186,8 @@ class RegionStream:
             holds.append(Hold(HoldReason.REGION_BEHIND, detail, *place, backlog.version_count))
         return holds
 
-    async def step(self) -> float:
-        """Sends the next changes and returns the delay until the next step.
+    async def step(self) -> StepResult:
+        """Sends the next changes.
 
         Raises:
             OperatingError: The local region cannot be read or written at the moment.
@@ -201,14 +201,14 @@ class RegionStream:
             if self._connection.full_sync is None:
                 self._connection.fill(await self._withholding.start_due_sync(self._now_hlc()))
             self._link.check()
-            pause_s = await self._send_next()
+            result = await self._send_next()
         except RegionUnreachableError as error:
-            return await self._handle_failure(Phase.UNREACHABLE, str(error))
+            return StepResult(await self._handle_failure(Phase.UNREACHABLE, str(error)))
         except RegionRejectedError as error:
             delay_s = await self._handle_failure(Phase.REFUSED, str(error))
             with suppress(OperatingError):  # The next refusal continues the work.
                 await self._deletions.send()
-            return delay_s
+            return StepResult(delay_s)
         except Exception as error:
             self.reset()  # A failed transfer is repeated only from the committed position.
             self._local_failure_count += 1
@@ -223,7 +223,7 @@ class RegionStream:
             self._link.end_step()
         if not self._status.has_failed:
             self._delay_s = _RETRY_DELAY_S_MIN
-        return pause_s
+        return result
 
     def reset(self) -> None:
         """Discards in-memory progress, because another node may advance the committed position."""
@@ -376,7 +376,7 @@ class RegionStream:
 
     # --- Sending
 
-    async def _send_next(self) -> float:
+    async def _send_next(self) -> StepResult:
         """Queues the next changes of the log, of the full sync and of the retries."""
         assert self._connection.position is not None, "the replication stream has started"
         try:
@@ -385,7 +385,7 @@ class RegionStream:
             await self._start_full_sync(
                 "the changes that the region still needs have been removed from the log"
             )
-            return 0.0
+            return StepResult(0.0, is_working=True)
         self._link.delivered_hlc = self._connection.queue.resume_mark(found.before).hlc
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
@@ -409,12 +409,12 @@ class RegionStream:
         # A new position reveals if the region is later restored to a state before the retry.
         self._connection.has_moved |= has_retried
         if has_work or has_retried:
-            return 0.0
+            return StepResult(0.0, is_working=True)
         if is_idle:
-            return _POLL_INTERVAL_S
+            return no_work(_POLL_INTERVAL_S, _HANDSHAKE_INTERVAL_S - self._handshakes.age_s)
         if not all(each.is_idle for each in self._connection.queues):
             await self._link.wait(_POLL_INTERVAL_S)
-        return 0.0
+        return StepResult(0.0, is_working=True)
 
     async def _advance_full_sync(self, delivered: StreamPosition) -> bool:
         """Returns whether a full sync is running and has made progress."""

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.pacing.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
 from rucket.jobs.pacing.throttle import pause_s
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.jobs.scrubbing.blob_scrubbing import (
     RANDOM_OFFSET_BYTES,
     ParallelPage,
@@ -224,17 +224,11 @@ class Scrubber:
 
     def job(self) -> Job:
         """Returns the scrub job."""
-
-        async def verify() -> StepResult:
-            pause_s = await self.step()
-            return StepResult(pause_s, progress=self.progress)
-
         return Job(
             name=JobName.SCRUB,
-            step=verify,
+            step=self.step,
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
-            idle_pause_s=_IDLE_S_MAX,
             run_now=self.start_next_cycle,
         )
 
@@ -249,11 +243,8 @@ class Scrubber:
         if cursor is not None and cursor.stage is ScrubStage.RESTING:
             self._cursor = self._new_cycle(cursor.last_completed_ms)
 
-    async def step(self) -> float:
+    async def step(self) -> StepResult:
         """Performs the next step of the cycle.
-
-        Returns:
-            The number of seconds to wait before the next step.
 
         Raises:
             OperatingError: The step failed and can be retried.
@@ -266,9 +257,8 @@ class Scrubber:
             idle_s = self._idle_s(cursor)
             if idle_s > 0:
                 self._report_progress(cursor)
-                return min(idle_s, _IDLE_S_MAX)
+                return no_work(min(idle_s, _IDLE_S_MAX), idle_s)._replace(progress=self.progress)
             cursor = self._new_cycle(cursor.last_completed_ms)
-        tasks.note_activity()
         started_s = self._ports.clock.monotonic_s()
         bytes_per_s = await self._rate.bytes_per_s(self._age_s(cursor))
         result = await self._verify_in_parallel(cursor, bytes_per_s)
@@ -281,7 +271,7 @@ class Scrubber:
         elapsed_s = self._ports.clock.monotonic_s() - started_s
         delay_s = pause_s(result.cost_bytes, bytes_per_s, self._pace.throttle, elapsed_s)
         self._report_duration(result.cursor, delay_s)
-        return delay_s
+        return StepResult(delay_s, progress=self.progress, is_working=True)
 
     def _report_duration(self, cursor: ScrubCursor, delay_s: float) -> None:
         """Reports a cycle that is too long from its deadline until a cycle completes in time."""

@@ -56,6 +56,7 @@ class FailureDetector:
         self._latencies_s: deque[float] = deque(maxlen=9)
         self._interval_stats_s = HEARTBEAT_S, _DEVIATION_MIN_S
         self._is_slow = False
+        self._is_suspended = self._has_gap = False
         self._has_failed = False
         self._failure_count = 0
         self._recovered_s = -math.inf
@@ -68,7 +69,7 @@ class FailureDetector:
             self._has_failed = False
             self._failure_count += 1
             self._recovered_s = now_s
-        else:
+        elif not self._has_gap:
             self._intervals_s.append(now_s - self._last_s)
             intervals_s = tuple(self._intervals_s)  # other threads may append concurrently
             mean_s = statistics.fmean(intervals_s)
@@ -78,7 +79,16 @@ class FailureDetector:
             self._interval_stats_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)
         self._latencies_s.append(latency_s)
         self._is_slow = statistics.median(self._latencies_s) > SLOW_S
-        self._last_s = now_s
+        self._last_s, self._has_gap = now_s, False
+
+    def suspend(self) -> None:
+        """Stops counting silence against the node, because no heartbeats are being requested."""
+        self._is_suspended = True
+
+    def resume(self, now_s: float) -> None:
+        """Counts silence from `now_s` on. Does nothing unless the detector is suspended."""
+        if self._is_suspended:
+            self._last_s, self._has_gap, self._is_suspended = now_s, True, False
 
     @property
     def is_slow(self) -> bool:
@@ -91,6 +101,8 @@ class FailureDetector:
 
     def phi(self, now_s: float) -> float:
         """Returns the suspicion level φ that the node has failed."""
+        if self._is_suspended:
+            return 0.0
         mean_s, deviation_s = self._interval_stats_s
         p_later = math.erfc((now_s - self._last_s - mean_s) / (deviation_s * math.sqrt(2))) / 2
         return -math.log10(p_later) if p_later > 10**-_PHI_MAX else _PHI_MAX

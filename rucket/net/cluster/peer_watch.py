@@ -62,6 +62,26 @@ class WatchedPeer(Protocol):
         """
         ...
 
+    def suspend_heartbeats(self) -> None:
+        """Stops expecting heartbeats until the next check."""
+        ...
+
+
+class NodeActivity(Protocol):
+    """See `rucket.runtime.activity.Activity`."""
+
+    def note(self) -> None:
+        """Keeps the node active."""
+        ...
+
+    def is_dormant(self) -> bool:
+        """Returns whether the node belongs to a dormant machine."""
+        ...
+
+    def block_while_idle(self, wakeup: threading.Event) -> None:
+        """Waits for activity, the next slow poll or `wakeup`, if the node is idle."""
+        ...
+
 
 class PeerMonitor:
     """Owns the threads that monitor and communicate with a process's peers.
@@ -73,8 +93,9 @@ class PeerMonitor:
             Pass None if this process sends them itself.
         write_report: publishes this process's health report.
         read_space, write_space: the same for the free space of the peers.
-        block_while_idle: suspends the checks until the node is active or the event is set.
-        on_failed_peer: called after each check that finds a failed peer.
+        activity: a failed peer keeps the node active. A reader of the report suspends its checks
+            while the node is idle. Heartbeats stop only on a dormant machine, whose supervisor
+            watches the nodes instead.
         tick: see `RunningTime.tick`.
         bulk_thread_count: the number of threads that share the peers' bulk connections. With 0,
             `loop` serves those connections too.
@@ -90,15 +111,13 @@ class PeerMonitor:
         write_report: Callable[[dict[str, Health]], None] | None = None,
         read_space: Callable[[], dict[str, int]] = dict,
         write_space: Callable[[dict[str, int]], None] = lambda _: None,
-        block_while_idle: Callable[[threading.Event], None] = lambda _: None,
-        on_failed_peer: Callable[[], None] = lambda: None,
+        activity: NodeActivity | None = None,
         tick: Callable[[float], float] = lambda _: 0.0,
         bulk_thread_count: int = 0,
     ) -> None:
         self._tick = tick
         self._was_delayed = False
-        self._block_while_idle = block_while_idle
-        self._on_failed_peer = on_failed_peer
+        self._activity = activity
         self._read_space = read_space
         self._write_space = write_space
         self.loop = LinkLoop()
@@ -146,15 +165,26 @@ class PeerMonitor:
     def _run(self) -> None:
         interval_s = CHECK_S
         while self._pause(interval_s):
-            self._block_while_idle(self._wakeup)
+            self._wait_for_activity()
             try:
                 found = set(self.check().values())
             except Exception:  # All timeouts depend on this thread.
                 _logger.exception("failed to check the health of the other nodes")
             else:
                 interval_s = DOWN_CHECK_S if Health.FAILED in found else CHECK_S
-                if Health.FAILED in found:
-                    self._on_failed_peer()
+                if Health.FAILED in found and self._activity is not None:
+                    self._activity.note()
+
+    def _wait_for_activity(self) -> None:
+        activity = self._activity
+        if activity is None:
+            return
+        if activity.is_dormant():
+            for peer in list(self._peers):
+                peer.suspend_heartbeats()
+        elif self._read_report is None:
+            return
+        activity.block_while_idle(self._wakeup)
 
     def _pause(self, interval_s: float) -> bool:
         """Waits for the next check, and returns whether the monitor is still open."""

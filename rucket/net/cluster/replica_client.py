@@ -237,6 +237,7 @@ class ReplicaClient(BlobPeer):
         """See `WatchedPeer.check`."""
         now_s = self._clock.monotonic_s()
         self._reported = reported
+        self._detector.resume(now_s)
         for link in self._links:
             link.check()
         self._client.close(IDLE_S_MAX)
@@ -255,6 +256,10 @@ class ReplicaClient(BlobPeer):
                 else:
                     self._readers.submit(self._send_heartbeat)
         return self.health
+
+    def suspend_heartbeats(self) -> None:
+        """See `WatchedPeer.suspend_heartbeats`."""
+        self._detector.suspend()
 
     def _judge(self, now_s: float, *, is_probing: bool) -> float:
         """Marks a dead peer as down. Returns for how long a request has been stalled."""

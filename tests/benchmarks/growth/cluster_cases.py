@@ -237,6 +237,6 @@ async def re_encoding(server: Server) -> None:
     layouts = _Layouts((await server.put_objects())[::10])
     job = ReencodeJob(server.gateway, layouts, Ignored(), 1 << 40)
     with server.measured():
-        while await job.step() != 1:
+        while not (await job.step()).slack_s:
             pass
     assert len(server.stored_ids()) == server.count + server.count // 10

@@ -38,7 +38,7 @@ class Hardware:
     def monotonic_s(self):
         return self.now_s
 
-    def poll(self, _timeout_s=0):
+    def poll(self, _timeout_s=0, **_):
         return {path: _state_of(disk) for path, disk in self.bays.items()}
 
     poll_at_startup = poll

@@ -63,7 +63,7 @@ def refit(
         gateway = replace(node.gateway, index=log.index, commits=commits, blobs=made.blobs[number])
         fit = StripeLayoutCheck(made.nodes[number].own, made.members[number])
         job = ReencodeJob(gateway, fit, left, bytes_per_s_max=1 << 40, widening=widening)
-        while await job.step() < 1:
+        while (await job.step()).pause_s < 1:
             pass
         await collect_garbage(gateway)
         node.tasks.close()

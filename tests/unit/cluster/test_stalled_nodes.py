@@ -78,6 +78,20 @@ def test_an_idle_node_keeps_its_floor() -> None:
     assert node.watermark_hlc() == applied_hlc(node.gateway)
 
 
+def test_a_dormant_period_does_not_count_as_a_stall() -> None:
+    node = _Node("passes")
+    node.world.process.activity.start(SETTLE_S, may_be_dormant=True)
+    node.wait(3 * LEASE_S)
+    assert node.world.tasks.is_dormant()
+
+    node.barrier = "fails"
+    with node.gateway.readers.begin():
+        node.world.tasks.note_activity()
+        node.wait(SETTLE_S)
+
+        assert node.watermark_hlc() == applied_hlc(node.gateway)
+
+
 def test_reads_on_a_stalled_node_hold_garbage_for_one_lease() -> None:
     """Local reads that keep beginning do not extend the lease."""
     node = _Node("fails")
@@ -123,6 +137,19 @@ def test_a_node_that_is_out_counts_only_while_it_responds() -> None:
     peer.floor = 50
 
     assert lowest() == 50
+
+
+def test_an_idle_period_does_not_count_against_an_unreachable_node() -> None:
+    peer, now_s, awake_s = _Peer(50), 0.0, 0.0
+    clock, members = SimpleNamespace(monotonic_s=lambda: now_s), _members(peer, is_out=False)
+    lowest = cluster_watermark(lambda: 70, members, clock, LEASE_S, lambda: awake_s)
+    assert lowest() == 50
+
+    peer.floor, now_s = None, 2 * LEASE_S
+    assert lowest() == 50
+
+    awake_s = LEASE_S
+    assert lowest() == 70
 
 
 def test_a_node_that_becomes_unreachable_after_a_stall_is_waited_for() -> None:

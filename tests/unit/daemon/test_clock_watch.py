@@ -52,7 +52,7 @@ class _Tasks:
     async def within(self, _seconds, awaitable):
         return await awaitable
 
-    async def wait_while_idle(self):
+    async def wait_while_idle(self, _timeout_s):
         pass
 
     def note_activity(self):

@@ -18,7 +18,7 @@ from rucket.jobs.runner import (
     RunnerPorts,
     StepResult,
     every,
-    paced,
+    no_work,
     until_idle,
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
@@ -337,7 +337,7 @@ def test_replicas_are_fetched_soon_after_a_disk_has_room_again(world: World) -> 
 
     repair = OnFullDisk()
     compaction = PacedCompaction(world.tasks, [repair], 1)
-    job = Job(name="repair", step=paced(compaction.step), retry_s=5.0)
+    job = Job(name="repair", step=compaction.step, retry_s=5.0)
     world.run(job, world.tasks.sleep(120))
     assert full_s <= repair.done_s < full_s + 10
 
@@ -436,16 +436,18 @@ def test_a_new_leader_lists_the_lost_grants_within_seconds(world):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("result", "idle_pause_s", "calls"),
+    ("result", "calls"),
     [
-        (StepResult(10.0), 10.0, {"wait"}),
-        (StepResult(10.0), None, set()),
-        (StepResult(10.0, done_count=1), None, {"note"}),
-        (StepResult(2.0), 10.0, set()),
-        (OperatingError("the disk is full"), 10.0, {"note"}),
+        (no_work(10.0), {"wait inf"}),
+        (no_work(10.0, due_s=14.0), {"wait 4.0"}),
+        (no_work(10.0, due_s=3.0), set()),
+        (StepResult(10.0), set()),
+        (StepResult(10.0, done_count=1), {"note"}),
+        (StepResult(10.0, is_working=True), {"note"}),
+        (OperatingError("the disk is full"), {"note"}),
     ],
 )
-def test_only_a_job_without_work_waits_for_activity(world, result, idle_pause_s, calls):
+def test_only_a_job_without_work_waits_for_activity(world, result, calls):
     seen = set()
 
     async def step():
@@ -453,12 +455,12 @@ def test_only_a_job_without_work_waits_for_activity(world, result, idle_pause_s,
             raise result
         return result
 
-    async def wait_while_idle():
-        seen.add("wait")
+    async def wait_while_idle(timeout_s):
+        seen.add(f"wait {timeout_s}")
 
     world.tasks.wait_while_idle = wait_while_idle
     world.tasks.note_activity = lambda: seen.add("note")
-    job = Job(name=JobName.GARBAGE, step=step, retry_s=10.0, idle_pause_s=idle_pause_s)
+    job = Job(name=JobName.GARBAGE, step=step, retry_s=10.0)
 
     async def main():
         running = world.tasks.spawn_essential(world.runner.run(job), "job")

@@ -23,7 +23,7 @@ from typing_extensions import override
 
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import EncryptionKeyError
 from rucket.model.messages.comparison_messages import KeyRange, Section
@@ -163,7 +163,7 @@ class SuspectSearch:
         """Starts a search if there are suspects, or searches the next page of rows."""
         context = self._context
         if self._position is None:
-            return StepResult(0.0 if await self._begin() else POLL_INTERVAL_S)
+            return StepResult(0.0) if await self._begin() else no_work(POLL_INTERVAL_S)
         rows, position = await context.index.query(_read_rows, self._position)
         found = _users_of(rows, self._wanted)
         await commit_notes(context, *_finding_notes(context, found))
@@ -260,7 +260,7 @@ class _RequestedCheck(ABC):
             )
             await self._save(state)
         if state.position is None:
-            return StepResult(POLL_INTERVAL_S)
+            return no_work(POLL_INTERVAL_S)
         rows, position = await context.index.query(_read_rows, state.position)
         found = await self._examine(rows, state)
         if found is None:

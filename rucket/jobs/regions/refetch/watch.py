@@ -9,6 +9,7 @@ from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.messages.refetch_messages import CheckRequest
+from rucket.ports.tasks import next_poll
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.status import view_data
 from rucket.service.suspect_blobs import SuspectQueue, commit_notes, supports_refetch
@@ -39,14 +40,14 @@ class LossWatch:
         self._describe_devices = describe_devices
 
     async def run(self) -> NoReturn:
-        """Calls `poll` every second."""
+        """Calls `poll` every second while the server is active."""
         error_reporter = RateLimitedErrorReporter("loss-watch", self._context.clock)
         while True:
             try:
                 await self.poll()
             except OperatingError as error:
                 error_reporter.report(error)
-            await self._context.tasks.sleep(POLL_INTERVAL_S)
+            await next_poll(self._context.tasks, POLL_INTERVAL_S)
 
     async def poll(self) -> None:
         """Reports the losses, and requests a check at first and whenever the devices change."""

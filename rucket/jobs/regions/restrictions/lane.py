@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.jobs.regions.restrictions.outbox import Outbox
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
@@ -103,14 +103,10 @@ class RestrictionLane:
 
         Its holds are the grants in this region that wait for changes from the other region.
         """
-
-        async def step() -> StepResult:
-            return StepResult(await self.step())
-
         return Job(
             name=JobName.REGION_REPLICATION,
             part=f"{self._ports.other.name} restrictions",
-            step=step,
+            step=self.step,
             leader_only=True,
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
@@ -138,8 +134,8 @@ class RestrictionLane:
             await context.tasks.sleep(_HEAD_START_POLL_S)
         return self._sent_number >= applied
 
-    async def step(self) -> float:
-        """Sends the next changes and returns the delay until the next step.
+    async def step(self) -> StepResult:
+        """Sends the next changes.
 
         Raises:
             OperatingError: The local region cannot be read or written at the moment.
@@ -148,12 +144,12 @@ class RestrictionLane:
             await forget_removed_regions(self._ports.gateway)
             self._outbox = self._ports.gateway.index.read(self._load)
         if (outbox := self._outbox) is None:
-            return _POLL_S
+            return StepResult(_POLL_S)
         found = await self._ports.tasks.run_blocking(self._read, outbox, self.stream_progress())
         has_read, report, local_version = found
         if report is None:
             self.reset()
-            return _POLL_S
+            return StepResult(_POLL_S)
         has_sent = False
         if self._now_s() >= self._retry_at_s:
             try:
@@ -166,7 +162,12 @@ class RestrictionLane:
             self._sent_number = outbox.position.sequence_number
         if local_version >= RESTRICTIONS_VERSION:
             await self._save(outbox, report)
-        return 0.0 if has_read or has_sent else _POLL_S
+        if has_read or has_sent:
+            return StepResult(0.0)
+        if not outbox.is_empty:
+            return StepResult(_POLL_S, is_working=True)
+        report_at_s = self._sent_at_s + self._report_interval_s(report)
+        return no_work(_POLL_S, report_at_s - self._now_s())
 
     def _load(self, snapshot: Snapshot) -> Outbox | None:
         """Returns None until the stream has begun, which first sends all identities anyway."""

@@ -49,7 +49,7 @@ def test_the_lower_of_both_rates_holds() -> None:
     async def pauses(own: int, common: int) -> list[float]:
         throttle = Throttle(FakeClock(), SystemThreads(), common)
         paced = PacedCompaction(AsyncioTasks(1), [_Device()], own, throttle=throttle)
-        return [await paced.step(), await paced.step()]
+        return [(await paced.step()).pause_s, (await paced.step()).pause_s]
 
     assert asyncio.run(pauses(50, 100)) == [2.0, 2.0]
     assert asyncio.run(pauses(1000, 100)) == [1.0, 2.0]

@@ -28,7 +28,7 @@ class _Device:
 
 async def _pauses(devices: list[_Device], count: int) -> list[float]:
     paced = PacedCompaction(AsyncioTasks(1), devices, bytes_per_s_max=100)
-    return [await paced.step() for _ in range(count)]
+    return [(await paced.step()).pause_s for _ in range(count)]
 
 
 def test_steps_are_paid_for_and_a_pass_is_followed_by_a_rest() -> None:
@@ -44,7 +44,7 @@ async def test_a_device_that_fails_keeps_no_other_from_its_turn() -> None:
     with pytest.raises(DeviceError):
         await paced.step()
 
-    assert await paced.step() == 0.7
+    assert (await paced.step()).pause_s == 0.7
 
 
 class _Vanished:
@@ -58,7 +58,7 @@ async def test_a_device_that_vanishes_meanwhile_is_a_failed_one() -> None:
     with pytest.raises(DeviceError, match="disappeared"):
         await paced.step()
 
-    assert await paced.step() == 0.7
+    assert (await paced.step()).pause_s == 0.7
 
 
 def test_blobs_that_rows_name_are_found_by_the_beginning_of_their_ids() -> None:

@@ -25,9 +25,6 @@ class _World:
     def monotonic_s(self):
         return self.now_s
 
-    def note_activity(self):
-        pass
-
     def spawn(self, coroutine, _name):
         return asyncio.ensure_future(coroutine)
 
@@ -42,7 +39,7 @@ class _World:
         job = ParallelCompaction(self, self, devices, throttle)
 
         async def run():
-            while (pause_s := await job.step()) != IDLE_INTERVAL_S:
+            while (pause_s := (await job.step()).pause_s) != IDLE_INTERVAL_S:
                 self.now_s += pause_s
 
         asyncio.run(run())

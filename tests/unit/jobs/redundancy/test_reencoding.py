@@ -65,7 +65,7 @@ class _Refitted:
         """Does all that there is to do now, and collects the garbage."""
 
         async def whole() -> None:
-            while not await self.job.step():
+            while not (await self.job.step()).pause_s:
                 pass
             await collect_garbage(self.world.gateway)
 
@@ -249,7 +249,7 @@ def test_who_has_nothing_to_do_hardly_looks(refitted: _Refitted) -> None:
     async def idle(seconds: float) -> None:
         end_s = world.gateway.clock.monotonic_s() + seconds
         while world.gateway.clock.monotonic_s() < end_s:
-            await world.tasks.sleep(await refitted.job.step())
+            await world.tasks.sleep((await refitted.job.step()).pause_s)
 
     world = refitted.world
     world.run(idle(DAY_S))

@@ -152,7 +152,7 @@ async def test_a_region_that_was_away_for_long_is_told_within_two_seconds() -> N
     node, ports = Node(), _Ports()
     ports.is_gone = True
     stream = _stream(ports, node)
-    pauses_s = [await stream.step() for _ in range(20)]
+    pauses_s = [(await stream.step()).pause_s for _ in range(20)]
     node.tasks.close()
 
     assert max(pauses_s) <= 2
@@ -164,7 +164,7 @@ async def test_a_region_of_another_release_is_told_nothing() -> None:
     ports.put("object")
 
     node = Node()
-    pause_s = await _stream(ports, node).step()
+    pause_s = (await _stream(ports, node).step()).pause_s
     node.tasks.close()
 
     assert pause_s > 0
@@ -199,7 +199,7 @@ async def test_a_region_that_came_out_of_a_backup_gets_back_what_it_wrote_itself
 
     async def follow(node: Node) -> None:
         stream = _stream(ports, node)
-        while not await stream.step():
+        while not (await stream.step()).pause_s:
             pass
 
     node = Node()
@@ -231,7 +231,7 @@ async def test_the_lag_grows_while_a_region_cannot_be_reached() -> None:
     async def look_after(minutes: int) -> None:
         node.clock.now_ms += minutes * 60_000
         ports.log.now_ms = node.clock.now_ms - NOW_MS
-        while not await stream.step():
+        while not (await stream.step()).pause_s:
             pass
         await watch.check()
         seen.append((ports.behind > 0, round(ports.lag_s / 60)))
@@ -263,7 +263,7 @@ async def test_a_region_that_is_filled_is_behind_until_it_has_everything() -> No
 
     node = Node()
     stream = _stream(ports, node)
-    while not await stream.step():
+    while not (await stream.step()).pause_s:
         pass
     ports.put("meanwhile")
     node.clock.now_ms += 60 * 60_000
@@ -276,7 +276,7 @@ async def test_a_region_that_is_filled_is_behind_until_it_has_everything() -> No
     lag_s = ports.lag_s
     while ports.state != "following":
         await stream.step()
-    while not await stream.step():
+    while not (await stream.step()).pause_s:
         pass
     assert ports.lag_s == 0
     node.tasks.close()
@@ -302,7 +302,7 @@ async def test_a_version_says_whether_it_has_arrived() -> None:
     stream = _stream(ports, node)
 
     async def follow() -> None:
-        while not await stream.step():
+        while not (await stream.step()).pause_s:
             pass
 
     ports.put("first")
@@ -348,7 +348,7 @@ async def test_entities_are_withheld_until_the_other_region_is_upgraded() -> Non
     ports.log.committed(RaiseClusterVersion(ports.log.new_id(), 4))
 
     async def follow(stream: RegionStream) -> None:
-        while not await stream.step() or ports.state != "following":
+        while not (await stream.step()).pause_s or ports.state != "following":
             pass
 
     node = Node()

@@ -164,7 +164,7 @@ class ScrubWorld:
         saved = self.cursors.saved
         before = len(saved)
         while True:
-            pause_s = await scrubber.step()
+            pause_s = (await scrubber.step()).pause_s
             if len(saved) > before and saved[-1].stage is ScrubStage.RESTING:
                 return clock.monotonic_s() - started_s
             await self.world.tasks.sleep(pause_s)

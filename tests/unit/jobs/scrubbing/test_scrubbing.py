@@ -299,7 +299,7 @@ def test_the_next_cycle_begins_when_it_is_due() -> None:
     async def scenario() -> tuple[float, int, int]:
         scrubber = scrub.scrubber()
         took_s = await scrub.finish_cycle(scrubber)
-        pause_s = await scrubber.step()
+        pause_s = (await scrubber.step()).pause_s
         resting = scrub.watcher.blobs
         await scrub.world.tasks.sleep(CYCLE_S - took_s)
         for _ in range(30):

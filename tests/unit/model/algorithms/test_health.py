@@ -88,3 +88,15 @@ def test_it_is_asked_while_an_answer_is_noted() -> None:
         is_over.set()
         thread.join()
         sys.setswitchinterval(interval_s)
+
+
+def test_silence_counts_only_while_heartbeats_are_requested() -> None:
+    detector = FailureDetector(0.0)
+    detector.suspend()
+    assert detector.health(300.0) is Health.HEALTHY
+
+    detector.resume(300.0)
+    assert detector.health(301.0) is Health.HEALTHY
+
+    detector.resume(304.0)
+    assert detector.health(304.0) is Health.FAILED

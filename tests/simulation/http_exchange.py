@@ -111,10 +111,16 @@ class _Exchange:
 
     async def _serve(self) -> None:
         await self._delay()
+        self._note_activity()
         await self._gateway.app(self._scope(), self._receive, self._send)
+        self._note_activity()
         if not self._is_complete:
             error = AnswerBrokenOffError(f"an answer of {self._gateway.process.name} broke off")
             self._later(lambda: self._answered.set_exception(error))
+
+    def _note_activity(self) -> None:
+        if not self._request.peer_name:  # As in a real gateway, only clients count.
+            self._gateway.process.activity.note()
 
     def _scope(self) -> dict[str, Any]:
         request = self._request

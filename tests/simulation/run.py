@@ -38,6 +38,7 @@ from tests.simulation.versions import (
 from tests.simulation.workload import ALL_KEYS, Book, Client, Mix
 from tests.simulation.world import CREDENTIALS, World
 from tests.simulation.world_settings import WorldSettings
+from tests.simulator.activity import IDLE_AFTER_S, SLOW_POLL_S
 from tests.simulator.errors import SimulationError
 from tests.simulator.trace import Trace
 from tests.unit.state.applied_log import removing_at_most
@@ -121,6 +122,11 @@ class _Plan:
     slow_reader_count: int
     data_sync: SyncStrategy
     keeper_count: int
+
+    @property
+    def idles(self) -> bool:
+        """Whether the run has an idle period. A failed disk or a lost blob could prevent it."""
+        return not self.disk_fails and self.data_sync is ALWAYS
 
     @property
     def calm_s_max(self) -> float:
@@ -261,6 +267,8 @@ class _Run:
         await operator.stop()
         self._nemesis.counts.update(operator.counts)
         await self._read_all()
+        if self._plan.idles:
+            await self._idle_and_wake()
         world.cut_power()
         await self._read_all()
         await self._until_told()
@@ -272,6 +280,21 @@ class _Run:
         world.client_clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
         await check_that_nothing_is_left_over(gateway, may_be_lost)
         await self._read_all()
+
+    async def _idle_and_wake(self) -> None:
+        """Lets the server become dormant, and wakes it with concurrent requests of all clients."""
+        activity, tasks = self._world.machine.activity, self._world.client_tasks
+        activity.start(IDLE_AFTER_S, may_be_dormant=True)
+        for _ in range(_TRY_COUNT_MAX):
+            await tasks.sleep(IDLE_AFTER_S + self._world.random.random() * SLOW_POLL_S)
+            if activity.is_dormant():
+                break
+        else:
+            raise SimulationError("the server does not become idle")
+        for client in [tasks.spawn(each.run(3), each.name) for each in self._clients]:
+            await client
+        await self._read_all()
+        self._nemesis.counts["woke from idleness"] = activity.wakeup_count
 
     async def _until_told(self) -> None:
         """Delivery of events catches up."""

@@ -36,6 +36,10 @@ def test_nothing_acknowledged_is_lost(seed: int) -> None:
     run_seed(seed)
 
 
+def test_runs_become_idle_and_wake_up() -> None:
+    assert any(run_seed(seed).counts.get("woke from idleness") for seed in range(8))
+
+
 def test_same_seed_takes_the_same_steps() -> None:
     """A seed that is run again has the same trace."""
     assert run_seed(3) == run_seed(3)

@@ -273,6 +273,7 @@ class World:
                 SimulatedThreads(process),
                 lambda _: nullcontext(self.whole_index(process)),
                 lambda path: SimulatedIndexFile(self.scheduler, path).open(process),
+                awake_s=process.activity.awake_s,
             )
         return self._hosts[process]
 

@@ -107,6 +107,7 @@ class Plan:
         pause_s: the average time between two requests of a client.
         is_concentrated: whether procedures and faults hit the same region at about the same time.
         slow_share: the share of objects whose transfer to another region takes seconds.
+        idles: whether the servers must be able to become idle, so that nobody polls their status.
     """
 
     node_counts: tuple[int, ...]
@@ -116,6 +117,7 @@ class Plan:
     packed_size_bytes_max: int = 0
     is_concentrated: bool = False
     slow_share: float = 0.0
+    idles: bool = False
 
     @classmethod
     def of(cls, seed: int, metadata: Metadata | None = None) -> Plan:

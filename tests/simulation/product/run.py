@@ -159,7 +159,8 @@ async def _live(deployment, course):
     if Feature.GLOBAL_WRITES in deployment.plan.features:
         await workload.enable_global_writes(regions[0])
     await until_converged(deployment)
-    deployment.tasks.spawn(_watch_lag(deployment), "lag")
+    if not deployment.plan.idles:
+        deployment.tasks.spawn(_watch_lag(deployment), "lag")
     if deployment.plan.features & DAMAGE_FEATURES:
         deployment.tasks.spawn(damage.delete_unrecoverable(deployment), "unrecoverable versions")
     await course(deployment, workload)

@@ -21,6 +21,7 @@ from rucket.service.geo.recovery import key_histories, old_state
 from rucket.service.geo.recovery.catch_up import CatchUp, Confirmation
 from rucket.service.geo.sending import outgoing, piece_sending, send_order
 from rucket.service.identity import user_administration, users
+from rucket.service.open_readers import OpenReaders
 from rucket.state.commands import MergeBucket
 from rucket.state.grants import ordering
 from rucket.state.keys.master_keys import KeyState
@@ -35,6 +36,7 @@ from tests.simulation.geo.agreement import RegionsDisagreeError
 from tests.simulation.product.access import RevocationUndoneError
 from tests.simulation.product.deployment import StuckError
 from tests.simulation.product.emptying import StoreStaysFullError
+from tests.simulation.product.idling import IdlenessError
 from tests.simulation.product.liveness import ExpirationStalledError, SpaceNotReturnedError
 from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
 from tests.simulation.product.rotation import LockedOutError
@@ -54,6 +56,18 @@ class PlantedBug(NamedTuple):
     plant: Callable
     error: type[BaseException]
     message: str
+
+
+def _count_idle_time_against_reads(patch):
+    raise_watermark, raised_s = OpenReaders.raise_watermark, {}
+
+    def raise_early(readers, applied_hlc, now_s, stalled_s):
+        epoch = readers._current
+        watermark_hlc = raise_watermark(readers, applied_hlc, now_s, stalled_s)
+        epoch.closed_s, raised_s[readers] = raised_s.get(readers, now_s), now_s
+        return watermark_hlc
+
+    patch(OpenReaders, "raise_watermark", raise_early)
 
 
 def _trust_a_single_scan(patch):
@@ -169,6 +183,7 @@ _EXPIRED_LIVE_VERSION = PlantedBug(_overlook_undecided_versions, VersionLostErro
 _REMOVED_MARKER = PlantedBug(_assume_complete_state, ResurrectionError, "brings back")
 
 PLANTED_BUGS = {
+    "idle_server": PlantedBug(_count_idle_time_against_reads, IdlenessError, "a blob was removed"),
     "renames_during_key_rotation": PlantedBug(_trust_a_single_scan, FalseClaimError, "key unused"),
     "transition_during_backlog": _SKIPPED_VERSION,
     "unmounted_device_during_backlog": _SKIPPED_VERSION,

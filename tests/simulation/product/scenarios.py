@@ -29,6 +29,7 @@ from tests.simulation.product import (
     procedures,
 )
 from tests.simulation.product.final_state import until_converged
+from tests.simulation.product.idling import idle_and_wake
 from tests.simulation.product.lock_clients import LONG_S
 from tests.simulation.product.lock_model import COMPLIANCE, GOVERNANCE
 from tests.simulation.product.model import DAY_S, SKEW_S, Rules
@@ -38,7 +39,12 @@ from tests.simulation.product.run import run_seed
 from tests.simulation.product.workload import SLOW_SIZE_BYTES
 from tests.simulator.breakable_disk import Fault
 
-SCENARIOS = {}
+SCENARIOS = {
+    "idle_server": (Plan((1,), idles=True), idle_and_wake),
+    "idle_machine": (Plan((3,), idles=True), partial(idle_and_wake, is_machine=True)),
+    "idle_cluster": (Plan((3,), idles=True), idle_and_wake),
+    "idle_regions": (Plan((1, 1), idles=True), idle_and_wake),
+}
 
 
 def _scenario(node_counts, *features):

@@ -11,6 +11,7 @@ from tests.simulation.product.scenarios import SCENARIOS, run_scenario
 from tests.simulation.tiers import slow_except
 
 _QUICK_SCENARIOS = (
+    "idle_server",
     "renames_during_key_rotation",
     "rule_removed_while_home_is_down",
     "removed_region_is_erased",

@@ -29,6 +29,7 @@ _ALLOWED = {
     # These list other directories than Rucket's.
     "console/assets.py",
     "daemon/process_control.py",
+    "daemon/stuck_readers.py",
     "datadir/declared_mounts.py",
     "disk/audit_file.py",
     "disk/physical_disks.py",

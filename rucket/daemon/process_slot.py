@@ -1,4 +1,4 @@
-"""A named slot in which the supervisor runs and restarts a child process."""
+"""A named slot in which a supervisor runs and restarts a child process."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode
-from rucket.daemon.process import ChildProcess
 
 if TYPE_CHECKING:
-    from rucket.daemon.child import ChildSpec
+    from collections.abc import Callable
+
+    from rucket.daemon.process import ForkedProcess
 
 EARLY_EXIT_S: Final = 10.0
 """A process that exits within this time of starting is restarted only after a delay."""
@@ -41,30 +42,31 @@ def describe_exit(code: int) -> str:
 class ProcessSlot:
     """Tracks the current process in a slot and when it may be restarted.
 
-    Args:
-        held_descriptor: see `ChildProcess`.
-
     Attributes:
         name: the role, followed by a number if the role has several processes.
+        refusal: why the last process refused to run, if it did.
         was_ever_ready: whether any process in this slot has become ready.
         start_at: the earliest time for the next start, in seconds on the monotonic clock.
         early_exits: the number of consecutive processes that exited soon after starting.
     """
 
-    def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
-        self.role = spec.role
-        self.name = spec.name
-        self.process: ChildProcess | None = None
+    def __init__(self, name: str, role: str = "") -> None:
+        self.role = role
+        self.name = name
+        self.process: ForkedProcess | None = None
         self.is_ready = False
         self.was_ever_ready = False
         self.refusal = ""
         self.start_at = 0.0
         self.early_exits = 0
-        self._spec = spec
-        self._held_descriptor = held_descriptor
         self._started_at = 0.0
 
-    def start(self, now: float) -> ChildProcess:
+    @property
+    def pid(self) -> int:
+        """The ID of the slot's process, or 0 if there is no process."""
+        return 0 if self.process is None else self.process.pid
+
+    def launch(self, fork: Callable[[], ForkedProcess], now: float) -> None:
         """Starts a process.
 
         Raises:
@@ -72,32 +74,44 @@ class ProcessSlot:
         """
         self._started_at = now
         self.refusal = ""
-        self.process = ChildProcess(self._spec, self._held_descriptor)
-        return self.process
+        self.process = fork()
 
-    def read_reports(self) -> bool:
-        """Reads the process's reports and returns whether it has just become ready."""
+    def poll(self, now: float) -> int | None:
+        """Reads the process's reports, and returns its exit code if it has exited."""
+        del now
         assert self.process is not None, "a process is running"
-        became_ready = False
-        for line in self.process.read_lines():
+        self._read_reports(self.process)
+        if (code := self.process.exit_code()) is not None:
+            self._read_reports(self.process)  # The last report may have arrived just now.
+        return code
+
+    def _read_reports(self, process: ForkedProcess) -> None:
+        for line in process.read_lines():
             if line == READY:
-                became_ready = self.is_ready = self.was_ever_ready = True
+                self.is_ready = self.was_ever_ready = True
             elif line.startswith(REFUSED):
                 self.refusal = line.removeprefix(REFUSED).decode(errors="replace")
-        return became_ready
 
     def signal(self, number: signal.Signals) -> None:
         """Sends a signal to the slot's process, if there is one."""
         if self.process is not None:
             self.process.send_signal(number)
 
-    def record_exit(self, now: float) -> None:
+    def kill(self, now: float) -> None:
+        """Kills the slot's process, and thereby all of its children."""
+        del now
+        self.signal(signal.SIGKILL)
+
+    def record_exit(self, now: float, code: int) -> None:
         """Records that the process has exited and schedules the next start."""
         if self.process is not None:
             self.process.close()
-        self.process = None
-        self.is_ready = False
-        self.early_exits = self.early_exits + 1 if now - self._started_at < EARLY_EXIT_S else 0
+        self._schedule_restart(now, code, is_early=now - self._started_at < EARLY_EXIT_S)
+        self.process, self.is_ready = None, False
+
+    def _schedule_restart(self, now: float, code: int, *, is_early: bool) -> None:
+        del code
+        self.early_exits = self.early_exits + 1 if is_early else 0
         self.start_at = now + restart_delay_s(self.early_exits)
 
 

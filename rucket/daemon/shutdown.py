@@ -28,11 +28,6 @@ Gateways get slightly more than the time allowed for requests in flight
 KILL_WAIT_S: Final = 5.0
 """A process that survives SIGKILL for this long is blocked on a device and is abandoned."""
 
-DUPLICATE_SIGNAL_S: Final = 1.0
-"""A second signal within this time is treated as a duplicate, because ``timeout`` signals the
-server and then its whole process group.
-"""
-
 _log = get_logger(__name__)
 
 
@@ -47,7 +42,6 @@ class Shutdown:
         self._slots = slots
         self._clock = clock
         self._timeout_s = timeout_s
-        self._may_force_at = clock.monotonic_s() + DUPLICATE_SIGNAL_S
         self._give_up_at = clock.monotonic_s() + timeout_s + KILL_WAIT_S
         self._stage = -1
         self._stage_ends_at = 0.0
@@ -79,8 +73,7 @@ class Shutdown:
 
     def expedite(self) -> None:
         """Kills all processes in response to a second signal."""
-        if self._clock.monotonic_s() >= self._may_force_at:
-            self._kill(self._running_slots())
+        self._kill(self._running_slots())
 
     def _running_slots(self, role: str | None = None) -> list[ProcessSlot]:
         return [

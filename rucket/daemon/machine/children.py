@@ -6,6 +6,8 @@ import signal
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from typing_extensions import override
+
 from rucket.daemon.child import notify_supervisor
 from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
 from rucket.daemon.machine.metadata_move import move_metadata
@@ -15,7 +17,7 @@ from rucket.daemon.machine_board import Service
 from rucket.daemon.port_sharing import SILENT_S, is_outdone
 from rucket.daemon.process import ForkedProcess
 from rucket.daemon.process_control import name_process
-from rucket.daemon.process_slot import EARLY_EXIT_S, describe_exit
+from rucket.daemon.process_slot import ProcessSlot, describe_exit
 from rucket.daemon.server import run_server
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import SIBLINGS, stop_listening
@@ -41,25 +43,20 @@ if TYPE_CHECKING:
 _RESTART_DELAY_S_MAX: Final = 15.0
 
 
-class Child:
-    """A place in which the machine's supervisor runs and restarts a process.
+class Child(ProcessSlot):
+    """A slot whose process can be stopped on its own, while the machine keeps running.
 
     Attributes:
         failure: why the last process ended, until another process has become ready.
-        start_at: the earliest time for the next start, on the monotonic clock.
         kill_at: when a process that was asked to stop is killed or, after that, abandoned.
     """
 
     def __init__(self, name: str) -> None:
-        self.name = name
-        self.process: ForkedProcess | None = None
-        self.is_ready = False
+        super().__init__(name)
         self.failure = ""
-        self.start_at = 0.0
         self.kill_at: float | None = None
         self.is_killed = False
-        self._refusal = ""
-        self._started_at = self._delay_s = 0.0
+        self._delay_s = 0.0
 
     def fork(
         self, main: Callable[[Callable[[], None]], ExitCode], now: float, held: Collection[int] = ()
@@ -69,39 +66,38 @@ class Child:
         Raises:
             OSError: the system lacks the resources for another process.
         """
-        self._started_at, self._refusal = now, ""
-        self.process = ForkedProcess(partial(_run, self.name, main), held)
+        self.launch(partial(ForkedProcess, partial(_run, self.name, main), held), now)
 
-    def read_reports(self) -> None:
-        """Reads what the process has reported."""
-        for line in () if self.process is None else self.process.read_lines():
-            if line == READY:
-                self.is_ready, self.failure = True, ""
-            elif line.startswith(REFUSED):
-                self._refusal = line.removeprefix(REFUSED).decode(errors="replace")
+    @override
+    def poll(self, now: float) -> int | None:
+        code = super().poll(now)
+        if self.is_ready:
+            self.failure = ""
+        if code is None and self.kill_at is not None and now >= self.kill_at:
+            code = -signal.SIGKILL if self.is_killed else None  # It is stuck in disk I/O.
+            self.kill(now)
+        return code
 
     def stop(self, now: float, timeout_s: float) -> None:
         """Asks the process to stop, unless it is already stopping."""
         if self.process is not None and self.kill_at is None:
             self.kill_at = now + timeout_s
-            self.process.send_signal(signal.SIGTERM)
+            self.signal(signal.SIGTERM)
 
+    @override
     def kill(self, now: float) -> None:
-        """Kills the process, and thereby all of its children."""
         if self.process is not None and not self.is_killed:
             self.is_killed, self.kill_at = True, now + KILL_WAIT_S
-            self.process.send_signal(signal.SIGKILL)
+            super().kill(now)
 
-    def record_exit(self, now: float, code: int) -> None:
-        """Records that the process has exited or was abandoned, and schedules the next start."""
-        if self.process is not None:
-            self.process.close()
+    @override
+    def _schedule_restart(self, now: float, code: int, *, is_early: bool) -> None:
         if self.kill_at is None:
-            self.failure = self._refusal or f"it ended with {describe_exit(code)}"
-            is_early = not self.is_ready or now - self._started_at < EARLY_EXIT_S
+            self.failure = self.refusal or f"it ended with {describe_exit(code)}"
+            is_early |= not self.is_ready
             self._delay_s = min(2 * self._delay_s + 1, _RESTART_DELAY_S_MAX) if is_early else 0.0
             self.start_at = now + self._delay_s
-        self.process, self.is_ready, self.kill_at, self.is_killed = None, False, None, False
+        self.kill_at, self.is_killed = None, False
 
 
 class Node(Child):
@@ -159,12 +155,12 @@ class Node(Child):
         self.fork(main, now, [each.fileno() for _, each in self._listeners.values()])
 
     def kill(self, now: float) -> None:
-        """See `Child.kill`. Clients are sent to the other nodes at once."""
+        """See `ProcessSlot.kill`. Clients are sent to the other nodes at once."""
         super().kill(now)
         self._close_listeners()
 
     def record_exit(self, now: float, code: int) -> None:
-        """See `Child.record_exit`."""
+        """See `ProcessSlot.record_exit`."""
         super().record_exit(now, code)
         self._close_listeners()
 

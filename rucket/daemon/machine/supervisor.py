@@ -14,24 +14,21 @@ Each node has an ordinary `Supervisor`, which is forked from this process after 
 from __future__ import annotations
 
 import os
-import select
-import signal
 from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
-from rucket.daemon.handshake import ExitCode
+from typing_extensions import override
+
 from rucket.daemon.machine.children import Child, Node, serve_machine_metrics
 from rucket.daemon.machine.disk_view import DiskViews
 from rucket.daemon.machine.node_settings import plan_node, worker_count
 from rucket.daemon.machine.rebuilding import Rebuilding
 from rucket.daemon.machine_board import MachineBoard
-from rucket.daemon.process_slot import exited_cleanly
-from rucket.daemon.shutdown import DUPLICATE_SIGNAL_S, KILL_WAIT_S
+from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import DrainBarrier
-from rucket.daemon.supervisor import receive_signals, track_activity
-from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.daemon.supervision import Supervision, track_activity
 from rucket.observe.log import get_logger
 from rucket.runtime.activity import ACTIVITY
 
@@ -53,7 +50,7 @@ _POLL_WAIT_S: Final = 0.2
 _log = get_logger(__name__)
 
 
-class MachineSupervisor:
+class MachineSupervisor(Supervision[Child]):
     """Runs the nodes of a machine.
 
     Args:
@@ -70,11 +67,9 @@ class MachineSupervisor:
         announce: Callable[[], None],
     ) -> None:
         self._settings = settings
-        self._clock = clock
         self._survey = survey
         self._disks = disks
         self._addresses = addresses
-        self._announce: Callable[[], None] | None = announce
         self._layout = disks.store.layout
         self._rebuilding, self._views = Rebuilding(disks), DiskViews(disks)
         self._barrier = DrainBarrier(settings.server.workers + 2 * len(self._layout.nodes))
@@ -91,52 +86,29 @@ class MachineSupervisor:
         self._board = MachineBoard(places, [(it, name) for it in places for name in places[it]])
         self._nodes = [Node(*each, self._barrier, self._board) for each in places.items()]
         self._metrics = [Child("metrics")] if settings.metrics.enabled else []
-        self._children = [*self._nodes, *self._metrics]
+        super().__init__(clock, [*self._nodes, *self._metrics], announce)
         self._stop_timeout_s = settings.server.shutdown_timeout_s + KILL_WAIT_S
         self._poll_at = 0.0
-        self._stopping_since: float | None = None
-        self._failure: OperatingError | None = None
-        self._had_unclean_exit = False
 
-    def run(self) -> ExitCode:
-        """Runs the machine until it receives a stop signal or fails to start.
+    @override
+    def _prepare(self, stack: ExitStack) -> None:
+        names = [name for node in self._nodes for name in node.process_names]
+        stack.enter_context(track_activity(self._settings, ["supervisor", *names]))
+        self._wakeups.append(ACTIVITY.descriptors["supervisor"])
 
-        Returns:
-            DRAINED, or OPERATING_ERROR if a process had to be killed.
+    @override
+    def _wait_s(self) -> float:
+        is_dormant = ACTIVITY.is_dormant() and self._stopping_since is None
+        return DORMANT_POLL_INTERVAL_S if is_dormant else POLL_INTERVAL_S
 
-        Raises:
-            OperatingError: the machine cannot start.
-        """
-        with ExitStack() as stack:
-            for child in self._children:
-                stack.callback(child.kill, 0.0)
-            signals = receive_signals(stack)
-            names = [name for node in self._nodes for name in node.process_names]
-            stack.enter_context(track_activity(self._settings, ["supervisor", *names]))
-            wakeup = ACTIVITY.descriptors["supervisor"]
-            while self._stopping_since is None or any(each.process for each in self._children):
-                if self._stopping_since is None:
-                    self._advance()
-                waiting = select.poll()
-                waiting.register(signals, select.POLLIN)
-                waiting.register(wakeup, select.POLLIN)
-                for child in self._children:
-                    if child.process is not None and not child.process.has_closed_pipe:
-                        waiting.register(child.process.output_descriptor, select.POLLIN)
-                wait_s = DORMANT_POLL_INTERVAL_S if ACTIVITY.is_dormant() else POLL_INTERVAL_S
-                waiting.poll(wait_s * 1000)
-                with suppress(BlockingIOError):
-                    os.eventfd_read(wakeup)
-                with suppress(BlockingIOError):
-                    self._handle_signals(signals.recv(4096))
-                for child in self._children:
-                    self._watch(child)
-                self._reap_orphans()
-        if self._failure is not None:
-            raise self._failure
-        return ExitCode.OPERATING_ERROR if self._had_unclean_exit else ExitCode.DRAINED
+    @override
+    def _advance(self) -> bool:
+        if self._stopping_since is not None:
+            return not any(each.process for each in self._slots)
+        self._follow_disks()
+        return False
 
-    def _advance(self) -> None:
+    def _follow_disks(self) -> None:
         """Checks the disks, and starts and stops the processes accordingly."""
         if self._clock.monotonic_s() >= self._poll_at:
             self._poll_at = self._clock.monotonic_s() + POLL_INTERVAL_S
@@ -166,9 +138,8 @@ class MachineSupervisor:
         complete = [each for each in self._nodes if each.plan and not each.plan.absent]
         expected = [each for each in complete + self._metrics if each.process and not each.failure]
         is_serving = any(each.is_ready for each in self._nodes)
-        if self._announce is not None and is_serving and all(each.is_ready for each in expected):
-            self._announce()
-            self._announce = None
+        if is_serving and all(each.is_ready for each in expected):
+            self._announce_once()
 
     def _check_disks(self) -> None:
         self._disks.update(self._survey.poll(_POLL_WAIT_S, may_wake=not ACTIVITY.is_dormant()))
@@ -202,70 +173,38 @@ class MachineSupervisor:
             and not (can_spare and number in firsts)
         }
 
-    def _start(self, child: Child, start: Callable[[float], None]) -> None:
-        try:
-            start(self._clock.monotonic_s())
-        except OSError as error:
-            _log.error("cannot start a process", place=child.name, reason=str(error))
-            self._handle_exit(child, ExitCode.OPERATING_ERROR)
-
-    def _watch(self, child: Child) -> None:
-        if child.process is None:
+    @override
+    def _handle_exit(self, slot: Child, code: int) -> None:
+        previous, was_requested = slot.failure, slot.kill_at is not None
+        if not self._record_exit(slot, code) or was_requested:
             return
-        code, now, was_ready = child.process.exit_code(), self._clock.monotonic_s(), child.is_ready
-        child.read_reports()
-        if child.is_ready and not was_ready and self._announce is None:
-            _log.info("a process is ready", place=child.name, pid=child.process.pid)
-        if code is None and child.kill_at is not None and now >= child.kill_at:
-            code = -signal.SIGKILL if child.is_killed else None  # It is stuck in disk I/O.
-            child.kill(now)
-        if code is not None:
-            self._handle_exit(child, code)
-
-    def _handle_exit(self, child: Child, code: int) -> None:
-        previous, was_requested = child.failure, child.kill_at is not None
-        child.record_exit(self._clock.monotonic_s(), code)
-        if self._stopping_since is not None:
-            self._had_unclean_exit |= not exited_cleanly(code)
-            return
-        if was_requested:
-            return
-        if child.failure != previous:
-            _log.error("a process ended", place=child.name, how=child.failure)
-        if self._announce is None:
+        if slot.failure != previous:
+            _log.error("a process ended", place=slot.name, how=slot.failure)
+        if self._is_announced:
             return
         down = [each for each in self._nodes if each.failure or each.process is None]
         # Damaged files on a single disk can also look like a configuration error.
         if len(down) > self._layout.tolerated_count:
-            kind = ConfigurationError if code == ExitCode.CONFIGURATION_ERROR else OperatingError
-            self._failure = kind(f"{child.name} cannot start: {child.failure}")
-            self._begin_shutdown()
+            self._fail(code, f"{slot.name} cannot start: {slot.failure}")
 
-    def _reap_orphans(self) -> None:
-        """Reaps abandoned children, and the processes that PID 1 inherits from a killed node."""
-        known = {each.process.pid for each in self._children if each.process is not None}
+    @override
+    def _reap(self) -> None:
+        """Also reaps abandoned children, and those that PID 1 inherits from a killed node."""
+        super()._reap()
+        known = {each.pid for each in self._slots}
         with suppress(ChildProcessError):
             while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
                 if found.si_pid in known:
                     return
                 os.waitpid(found.si_pid, 0)
 
-    def _handle_signals(self, signal_numbers: bytes) -> None:
-        now = self._clock.monotonic_s()
-        for number in signal_numbers:
-            if number == signal.SIGHUP:
-                _log.info("ignored SIGHUP: settings are read only when the server starts")
-            elif number == signal.SIGCHLD:
-                continue
-            elif self._stopping_since is None:
-                _log.info("shutting down", signal=signal.Signals(number).name)
-                self._begin_shutdown()
-            elif now >= self._stopping_since + DUPLICATE_SIGNAL_S:
-                for child in self._children:
-                    child.kill(now)
+    @override
+    def _kill_processes(self, now: float) -> None:
+        for child in self._slots:
+            child.kill(now)
 
-    def _begin_shutdown(self) -> None:
-        self._stopping_since = now = self._clock.monotonic_s()
+    @override
+    def _stop_processes(self, now: float) -> None:
         self._barrier.announce_shutdown()
-        for child in self._children:
+        for child in self._slots:
             child.stop(now, self._stop_timeout_s)

@@ -161,14 +161,14 @@ def serve(
 def start_or_check(settings: Settings, *, check: bool) -> None:
     """Runs a server until it stops, or only checks whether a server could start."""
     machine = settings.machine
-    if (machine.convert or machine.grow_to or machine.peer_bind) and not machine.disks:
+    if (machine.convert or machine.grow_to or machine.peer_bind) and not settings.is_one_machine:
         raise ConfigurationError(
             "machine.convert, machine.grow_to and machine.peer_bind apply only to a store with "
             "parity. Set machine.disks, or remove these settings"
         )
     check_only: Callable[[Settings], bool] = check_start
     run: Callable[[Settings, Callable[[], None]], int] = run_server
-    if settings.machine.disks:
+    if settings.is_one_machine:
         from rucket.daemon.machine.start import check_machine_start, run_machine
 
         check_only, run = partial(check_machine_start, preview=typer.echo), run_machine

@@ -777,7 +777,7 @@ def _load(sources: list[tuple[str, Values]], drives: _Drives) -> Settings:
 # --- Buckets
 def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]) -> Settings:
     """Declares the default buckets and a bucket for each empty subdirectory."""
-    if not settings.machine.disks:  # A store with parity also starts with a failed disk.
+    if not settings.is_one_machine:  # A store with parity also starts with a failed disk.
         _check_directories(settings)
     buckets = {bucket.name: bucket for bucket in settings.declare.buckets}
     for bucket in _default_buckets(variables.get("MINIO_DEFAULT_BUCKETS")):
@@ -815,7 +815,7 @@ def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[Buck
     devices.append(Path(settings.backup.target))
     for path in sorted(data_dir.iterdir()) if data_dir.is_dir() else ():
         is_in_use = any(each.is_relative_to(path.absolute()) for each in devices)
-        is_in_use |= bool(settings.machine.disks and layout.DEVICE.subdirectory(path.name))
+        is_in_use |= bool(settings.is_one_machine and layout.DEVICE.subdirectory(path.name))
         if is_in_use or layout.DATA_DIRECTORY.subdirectory(path.name):
             continue
         try:

@@ -45,7 +45,9 @@ def with_parity(
     storage, machine = settings.storage, settings.machine
     found = re.fullmatch(r"EC:([0-9]{1,3})", storage_class.strip(), re.IGNORECASE)
     requested_count = int(found[1]) if found else 0
-    if machine.disks or (len(directories) <= 1 and not (machine.convert or requested_count)):
+    if settings.is_one_machine or (
+        len(directories) <= 1 and not (machine.convert or requested_count)
+    ):
         return None
     directories = directories or [storage.data_dir]
     states = DiskSurvey(directories, SystemClock()).poll_at_startup()

@@ -643,11 +643,16 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _check_machine(self) -> Self:
         conflict = "storage.devices" if self.storage.devices else self.parity_conflict
-        if self.machine.disks and conflict:
+        if self.is_one_machine and conflict:
             raise ValueError(
                 f"machine.disks cannot be combined with {conflict}. Remove one setting"
             )
         return self
+
+    @property
+    def is_one_machine(self) -> bool:
+        """Whether these are the settings of one machine with parity, or of one of its nodes."""
+        return bool(self.machine.disks)
 
     @property
     def parity_conflict(self) -> str:

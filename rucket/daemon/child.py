@@ -109,7 +109,7 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
     ACTIVITY.join(process_name())
     with contextlib.ExitStack() as stack:
-        if spec.settings.machine.disks:
+        if spec.settings.is_one_machine:
             stack.callback(loop.create_task(IdleMemory().run()).cancel)
         await main(
             spec.settings,

@@ -188,7 +188,7 @@ class ClockWatch:
         regions = [round(each + clock.monotonic_s() * 1000) for each in self._origins_ms.values()]
         # The other nodes of one machine always agree, because they read the same system clock.
         if deviation_ms is None or (
-            self._context.settings.is_machine_node and deviation_ms < JUMP_MS_MIN
+            self._context.settings.is_one_machine and deviation_ms < JUMP_MS_MIN
         ):
             return [regions]
         nodes = [clock.system.wall_ms() - deviation_ms]

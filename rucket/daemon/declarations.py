@@ -80,7 +80,7 @@ class StartupDeclarations:
         Most Compose files wait for liveness or for an open port, and not for readiness. A server
         with peers on other machines does not wait, because the declarations may need those peers.
         """
-        if (settings.cluster.is_enabled and not settings.machine.disks) or settings.geo.is_enabled:
+        if (settings.cluster.is_enabled and not settings.is_one_machine) or settings.geo.is_enabled:
             return
         deadline_s = context.clock.monotonic_s() + _LISTEN_DELAY_S_MAX
         while not (self.allows_readiness() or stop.is_set()):

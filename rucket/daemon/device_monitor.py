@@ -38,7 +38,7 @@ def member_of(settings: Settings) -> ClusterMember | None:
         cluster.node_id,
         fingerprint,
         uses_raft=not settings.database.is_enabled,
-        adopts_disks=not settings.machine.disks,
+        adopts_disks=not settings.is_one_machine,
     )
 
 

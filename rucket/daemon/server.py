@@ -18,7 +18,6 @@ from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
 from rucket.daemon.preflight import check_addresses, check_member_addresses, register_master_key
-from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
@@ -74,12 +73,12 @@ def run_server(
         mark_takeover(settings.storage.data_dir)
         register_master_key(settings)
         write_members(settings)
-        if not SIBLINGS.exist:  # The nodes of one machine share its supervisor's clock.
+        if not settings.is_one_machine:  # The nodes of one machine share its supervisor's clock.
             start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
 
         def announce() -> None:
             _log.info(
-                "node is ready" if SIBLINGS.exist else "ready",
+                "node is ready" if settings.is_one_machine else "ready",
                 version=VERSION,
                 endpoint=settings.server.endpoint,
                 data_dir=str(settings.storage.data_dir),
@@ -127,7 +126,7 @@ def _check_data_and_addresses(settings: Settings) -> Settings:
     Returns the settings, updated to include those nodes.
     """
     check_data(settings)
-    if not settings.machine.disks:  # The machine's supervisor has checked the shared ports.
+    if not settings.is_one_machine:  # The machine's supervisor has checked the shared ports.
         check_addresses(settings)
     with exit_on_signals():
         settings = with_members(settings, SystemClock(), time.sleep)

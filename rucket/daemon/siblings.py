@@ -82,11 +82,6 @@ class Siblings:
         self._node, self._board, self.machine = node, board, BoardLink(board, node)
 
     @property
-    def exist(self) -> bool:
-        """Whether this process belongs to one of a machine's nodes."""
-        return self._barrier is not None
-
-    @property
     def descriptors(self) -> set[int]:
         """The descriptors that a child process must keep open."""
         return {listener.fileno() for _, listener in self._listeners.values()}

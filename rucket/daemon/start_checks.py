@@ -52,7 +52,7 @@ def check_machine(settings: Settings) -> Settings:
     check_tls(settings)
     check_targets(settings.notifications)
     check_open_files(settings)
-    if not settings.machine.disks:  # A machine checks the sum of its nodes.
+    if not settings.is_one_machine:  # A machine checks the sum of its nodes.
         warn_about_memory(settings.server.memory_share)
     if settings.cluster.is_enabled:
         from rucket.cluster.consensus.engine import check_engine
@@ -61,7 +61,7 @@ def check_machine(settings: Settings) -> Settings:
     if not os.path.lexists(settings.storage.data_dir / LOCK_NAME):
         for path in (settings.storage.data_dir, *(each.path for each in settings.storage.devices)):
             refuse_minio_data(path)
-    if not (settings.machine.disks or settings.cluster.is_enabled):
+    if not (settings.is_one_machine or settings.cluster.is_enabled):
         refuse_machine_disk(settings.storage.data_dir)
     check_mounts(settings.storage.data_dir, [str(each.path) for each in settings.storage.devices])
     check_file_system(str(settings.storage.data_dir), holds_index=True)
@@ -107,7 +107,7 @@ def check_start(settings: Settings) -> bool:
         build_finder(settings.cluster)
     if is_in_use(settings.storage.data_dir):
         return True
-    if not settings.machine.disks:  # The machine's supervisor checks the shared ports.
+    if not settings.is_one_machine:  # The machine's supervisor checks the shared ports.
         check_addresses(settings)
     if not settings.cluster.discover:
         check_member_addresses(settings)

@@ -386,7 +386,7 @@ class DeviceDrainer:
     When the work is complete, this class records that the device can be removed.
 
     Args:
-        is_on_machine: whether the disk remains in use by a machine with parity.
+        is_one_machine: whether the disk remains in use by a machine with parity.
     """
 
     def __init__(
@@ -398,11 +398,11 @@ class DeviceDrainer:
         observer: DeviceDrainMetrics,
         keeps_files: Callable[[], bool] = lambda: False,
         *,
-        is_on_machine: bool = False,
+        is_one_machine: bool = False,
     ) -> None:
         self._advice = (
             "keep the disk attached, because the machine still uses it"
-            if is_on_machine
+            if is_one_machine
             else "remove it from storage.devices, restart the server, and remove the disk"
         )
         number = device.number

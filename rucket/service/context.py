@@ -118,7 +118,7 @@ class ServiceSettings:
         issuers: The trusted OpenID Connect issuers, by URL.
         admin_networks: The networks that may use the admin API. If empty, all networks may.
         declared: The items that the server creates at each start if they are missing.
-        is_machine_node: Whether this node shares its port with the other nodes of one machine.
+        is_one_machine: See `rucket.config.settings.Settings.is_one_machine`.
         node_checksum_key: The key with which nodes compare root keys. Empty without a cluster.
         region_checksum_key: The key with which regions compare root keys. Empty without regions.
     """
@@ -165,7 +165,7 @@ class ServiceSettings:
     requires_lock_checksums: bool = True
     has_idempotent_aborts: bool = False
     uses_minio_tagging_status: bool = False
-    is_machine_node: bool = field(default=False, kw_only=True)
+    is_one_machine: bool = field(default=False, kw_only=True)
     node_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
     region_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
 

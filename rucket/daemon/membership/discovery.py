@@ -207,7 +207,7 @@ def write_members(settings: Settings) -> None:
     """
     if isinstance(settings.cluster, DiscoveredCluster):
         settings.cluster.persist_members()
-    elif settings.machine.disks:
+    elif settings.is_one_machine:
         with suppress(StorageFullError):  # A node with a full disk must start, to allow deletes.
             registry = MemberRegistry(OsDisk(), settings.storage.directory.members)
             registry.write(settings.cluster.members)

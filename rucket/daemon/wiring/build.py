@@ -305,7 +305,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
             streams.first_needed,
             reserve.release,
             # The voters of one machine share a system clock, so they cannot correct each other.
-            GUARDED_CLOCK if settings.machine.disks else None,
+            GUARDED_CLOCK if settings.is_one_machine else None,
         )
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
@@ -628,7 +628,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
             for issuer in settings.auth.issuers
         },
         sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
-        is_machine_node=bool(settings.machine.disks),
+        is_one_machine=settings.is_one_machine,
         node_checksum_key=_checksum_key(settings.cluster.secret),
         region_checksum_key=_checksum_key(settings.geo.secret),
         version=VERSION,

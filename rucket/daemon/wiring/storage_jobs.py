@@ -295,7 +295,7 @@ def _build_drain(
             partial(referenced_blobs, index),
             metrics.for_device(device.number),
             ports.is_converting,
-            is_on_machine=bool(settings.machine.disks),
+            is_one_machine=settings.is_one_machine,
         )
         for device in ports.devices.draining
     ]

@@ -75,7 +75,7 @@ async def replace_device(context: ServiceContext, number: int) -> None:
 
 
 async def _require_lost(context: ServiceContext, number: int) -> None:
-    if context.settings.is_machine_node:
+    if context.settings.is_one_machine:
         raise InvalidRequest(
             "A machine with parity replaces its disks without this command. Mount an empty disk "
             "at the old path, and follow the server's log."

@@ -77,7 +77,7 @@ async def current_tolerance(
     assured = bounds.assured
     if context.machine is not None and _lacks_separate_disks(context.machine.view(), statuses):
         assured = msgspec.structs.replace(assured, disks=0)
-    return msgspec.structs.replace(assured, is_one_machine=context.settings.is_machine_node)
+    return msgspec.structs.replace(assured, is_one_machine=context.settings.is_one_machine)
 
 
 def _lacks_separate_disks(machine: MachineView, statuses: Mapping[str, NodeStatus | None]) -> bool:

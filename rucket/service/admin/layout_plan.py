@@ -196,7 +196,7 @@ async def _layout_view(
         f"{layout.data_count}+{layout.parity_count}" if layout else f"{overhead} replicas",
         overhead,
         await usable_capacity(context, statuses, cluster_map),
-        msgspec.structs.replace(survived, is_one_machine=context.settings.is_machine_node),
+        msgspec.structs.replace(survived, is_one_machine=context.settings.is_one_machine),
     )
 
 
@@ -250,7 +250,7 @@ def _next_step(
 ) -> str:
     unit = plan.after.fragments_per
     is_active = plan.before.fragments_per == unit
-    if context.settings.is_machine_node and not is_active:
+    if context.settings.is_one_machine and not is_active:
         return "None. The number of disks in `machine.disks` determines the layout of this machine."
     if not is_active and version < SLOTS_VERSION:
         return "Upgrade all nodes, and then run `rucket cluster finish-upgrade`."
@@ -268,7 +268,7 @@ def _next_step(
             return "None. All objects have this layout."
         return "None. The objects with another layout keep it, because it is at least as safe."
     delay = "It widens objects once all nodes have been up for `cluster.out_after_s`."
-    if context.machine is not None:
+    if context.settings.is_one_machine:
         delay = "`rucket admin job list` shows whether it lacks space."
     return _obstacle(context, plan, statuses) or (
         f"Wait for the re-encoding job. {delay} Run this command again to see the progress."
@@ -290,7 +290,7 @@ def _obstacle(
     if is_rebalance_paused:
         return "Run `rucket cluster rebalance --resume`."
     down = [it.name for it in plan.nodes if it.name not in statuses]
-    if down and context.machine is None:
+    if down and not context.settings.is_one_machine:
         return f"Start {', '.join(down)}."
     if context.machine is not None:
         failed = [it.path for it in context.machine.view().members if not it.state.is_working]

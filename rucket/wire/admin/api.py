@@ -288,7 +288,7 @@ async def _ignore_acls(context: GatewayContext, request: Request) -> Response:
 
 @routes.add("GET /_admin/v1/devices", "admin:ListDevices")
 async def _devices(context: GatewayContext, _request: Request) -> Response:
-    if context.settings.is_machine_node:
+    if context.settings.is_one_machine:
         return json_response(await list_machine_devices(context))
     return json_response({"devices": await device_administration.list_devices(context)})
 

@@ -109,7 +109,7 @@ class ClusterSettings(Section):
             rebuild its replicas and fragments. The cluster must also be stable for this long before
             objects are re-encoded with more fragments. Use the same value on all nodes.
         repair_fill_max: a node is not marked out while the combined disk usage of the remaining
-            nodes exceeds this fraction. Use the same value on all nodes.
+            nodes exceeds this fraction minus 0.05. Use the same value on all nodes.
         location: failure domains of this node, such as ``region=eu,zone=a,rack=7,host=h1``. Any
             level may be omitted.
         weight: relative share of replicas and fragments that this node stores.

@@ -419,8 +419,8 @@ def recover(
 
     First run this command without --yes on each surviving node. Choose the node with the highest
     command count, because writes that it lacks are lost. Keep the old data of the other nodes, but
-    never start them with it again. To rebuild the cluster, give those nodes new data directories
-    and restore the cluster settings on all nodes.
+    never start them with it again. To rebuild the cluster, run `rucket cluster keep-blobs` on
+    those nodes, and restore the cluster settings on all nodes.
     """
     recovery = leave_cluster(data_dir, is_confirmed=is_confirmed)
     fields = {

@@ -287,8 +287,8 @@ RUNBOOKS: Final = {
         "Run `rucket cluster status`, and start any node that is down. In a three-node "
         "cluster, repair cannot finish while a node is down.",
         "Run `rucket admin job list`. If the `repair` job is paused, resume it.",
-        "Check that the remaining nodes have free space. A node does not take over replicas if "
-        "its disk usage exceeds `cluster.repair_fill_max`.",
+        "Check that the remaining nodes have free space. They do not take over replicas if "
+        "their combined disk usage is near or above `cluster.repair_fill_max`.",
     ),
     "RucketRedundancyExhausted": _runbook(
         "cluster.md#how-many-more-failures-the-cluster-survives",

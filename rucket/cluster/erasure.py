@@ -16,6 +16,7 @@ PyECLib codes the last stripe of a blob, and all stripes if the direct calls are
 
 from __future__ import annotations
 
+import struct
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -293,21 +294,26 @@ class Coder:
         built = {number: memoryview(uninitialized(size_bytes)) for number in numbers}
         self._direct.compute(sources, built)
         for number, run in built.items():
+            header = self._full_headers[number]
             for offset in offsets:
-                run[offset : offset + HEADER_SIZE_BYTES] = self._full_headers[number]
+                run[offset : offset + HEADER_SIZE_BYTES] = header
         return [built[number] for number in numbers]
 
     def _full_runs(self, runs: Sequence[memoryview]) -> dict[int, memoryview] | None:
         """Returns the runs by fragment number, if they are exactly enough runs of full stripes."""
         step, size_bytes = self.full_piece_size_bytes, len(runs[0])
-        if size_bytes % step or not self._full_bodies([run[:step] for run in runs]):
+        if size_bytes % step:
             return None
+        piece_format, by_number = f"{HEADER_SIZE_BYTES}s{step - HEADER_SIZE_BYTES}x", {}
         for run in runs:
-            headers = {bytes(run[at : at + HEADER_SIZE_BYTES]) for at in range(0, size_bytes, step)}
-            if len(run) != size_bytes or len(headers) > 1:
+            if len(run) != size_bytes or len(set(struct.iter_unpack(piece_format, run))) != 1:
                 return None
-        by_number = {self.parse_header(run).number: run for run in runs}
-        return {number: by_number[number] for number in sorted(by_number)}
+            number, stripe_size_bytes = self.parse_header(run)
+            if stripe_size_bytes != STRIPE_SIZE_BYTES or number >= self.profile.fragment_count:
+                return None
+            by_number[number] = run
+        is_enough = len(by_number) == self.profile.data_count
+        return dict(sorted(by_number.items())) if is_enough else None
 
     def _full_bodies(self, pieces: Sequence[Buffer]) -> dict[int, memoryview] | None:
         """Returns the data of the pieces, if they are exactly enough pieces of a full stripe."""

@@ -374,12 +374,19 @@ class BlobFetcher:
             for writer, buffered, part in zip(writers, buffers, parts, strict=True):
                 buffered.append(part)
                 if is_last or sum(map(len, buffered)) >= CHUNK_SIZE_BYTES:
-                    data = memoryview(uninitialized(sum(map(len, buffered))))
-                    fill(data, buffered)
+                    data = _joined(buffered)
                     end = len(data) if is_last else len(data) - len(data) % _PAGE_SIZE_BYTES
                     writer.write(data[:end])
                     buffered[:] = [bytes(data[end:])] if end < len(data) else []
             yield cost_bytes + REQUEST_COST_BYTES
+
+
+def _joined(parts: Sequence[Buffer]) -> memoryview:
+    if len(parts) == 1:
+        return memoryview(parts[0])
+    data = memoryview(uninitialized(sum(map(len, parts))))
+    fill(data, parts)
+    return data
 
 
 def _coder_of(census: Census) -> Coder:

@@ -36,6 +36,8 @@ def address_of(view: memoryview) -> int:
     Raises:
         BufferError: the data is not contiguous.
     """
+    if view.c_contiguous and view.nbytes and not view.readonly:
+        return ctypes.addressof(ctypes.c_char.from_buffer(view))  # This needs no foreign call.
     info = _BufferInfo()
     _get_buffer(view, info, 0)
     address: int = info[0] or 0

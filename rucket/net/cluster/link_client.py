@@ -18,7 +18,7 @@ import threading
 from collections import deque
 from concurrent.futures import Future
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from typing_extensions import override
 
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.duplex import Dialer
 
-T = TypeVar("T")
 
 CHUNK_SIZE_BYTES_MAX: Final = 1536 * 1024
 UPLOAD_WINDOW_BYTES: Final = 4 * 1024 * 1024
@@ -241,26 +240,33 @@ class PeerLink:
         The future completes within a bounded time, and raises the same errors as `BlobPeer.read`.
         """
         request = Read(next(self._numbers), blob_id, offset, size_bytes, trace)
-        return self._post_read(request, lambda found: BlobHead(found.size_bytes, bytes(found.data)))
-
-    def read_view(
-        self, blob_id: BlobId, offset: int, size_bytes: int, trace: str, *, is_streamed: bool
-    ) -> Future[StoredBytes]:
-        """Like `read`, but does not copy the data. See `Read` for `is_streamed`."""
-        request = Read(next(self._numbers), blob_id, offset, size_bytes, trace, is_streamed)
-        return self._post_read(request, lambda found: found)
-
-    def _post_read(self, request: Read, convert: Callable[[StoredBytes], T]) -> Future[T]:
-        result: Future[T] = Future()
+        result: Future[BlobHead] = Future()
 
         def on_done(outcome: StoredBytes | Exception) -> None:
             if isinstance(outcome, Exception):
                 result.set_exception(outcome)
             else:
-                result.set_result(convert(outcome))
+                result.set_result(BlobHead(outcome.size_bytes, bytes(outcome.data)))
 
         self._dialer.post(partial(self._queue_read, request, on_done))
         return result
+
+    def read_view(
+        self,
+        blob_id: BlobId,
+        offset: int,
+        size_bytes: int,
+        on_done: Callable[[StoredBytes | Exception], None],
+        trace: str,
+        *,
+        is_streamed: bool,
+    ) -> None:
+        """Like `read`, but does not copy the data. See `Read` for `is_streamed`.
+
+        `on_done` is called once, on the dialer's thread.
+        """
+        request = Read(next(self._numbers), blob_id, offset, size_bytes, trace, is_streamed)
+        self._dialer.post(partial(self._queue_read, request, on_done))
 
     def read_fragment(
         self,

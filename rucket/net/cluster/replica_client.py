@@ -467,11 +467,9 @@ class ReplicaClient(BlobPeer):
         if self._watch.uses_links:
             trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
             link = self._link_for(size_bytes)
-            found = link.read_view(blob_id, offset, size_bytes, trace, is_streamed=is_run)
-            found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
-            return _PendingRead(
-                lambda s: _require_full_range(self.name, size_bytes, found.result(s))
-            )
+            read = _LinkRead(self.name, size_bytes, span)
+            link.read_view(blob_id, offset, size_bytes, read.complete, trace, is_streamed=is_run)
+            return read
         try:
             pending_read = self._readers.submit(
                 partial(self._read, span, blob_id, offset, size_bytes)
@@ -798,6 +796,34 @@ def _with_span_end(span: Span, on_done: Callable[[bool], None]) -> Callable[[boo
         on_done(is_stored)
 
     return end
+
+
+class _LinkRead(PendingRead):
+    """A read on a blob link, for which one thread waits. A `Future` would hold the GIL longer."""
+
+    def __init__(self, name: str, size_bytes: int, span: Span) -> None:
+        self._name = name
+        self._size_bytes = size_bytes
+        self._span = span
+        self._outcome: StoredBytes | Exception | None = None
+        self._unfinished = threading.Lock()
+        self._unfinished.acquire()
+
+    def complete(self, outcome: StoredBytes | Exception) -> None:
+        """Stores the outcome, and wakes the waiting thread."""
+        self._span.end("failed" if isinstance(outcome, Exception) else "")
+        self._outcome = outcome
+        self._unfinished.release()
+
+    @override
+    def wait(self, seconds: float) -> Buffer | None:
+        if self._outcome is None and seconds > 0:
+            self._unfinished.acquire(timeout=seconds)
+        if (outcome := self._outcome) is None:
+            return None
+        if isinstance(outcome, Exception):
+            raise outcome
+        return _require_full_range(self._name, self._size_bytes, outcome)
 
 
 class _PendingRead(PendingRead):

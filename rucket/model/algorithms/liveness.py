@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 SILENT_S: Final = 2.0
 PATIENCE_MAX: Final = 4.0
-"""The longest silence must stay below the timeout of a probe, or no verdict would be reached."""
 
 _LATENESS_WINDOW_S: Final = 3.0
 _TICK_TOLERANCE: Final = 1.5

@@ -155,6 +155,7 @@ class ReplicaClient(BlobPeer):
         self.name = name
         self.is_late = False
         self._heard_s, self._probed_s, self._is_suspected = -math.inf, 0.0, False
+        self._earlier_probes_s = 0.0
         self.space_bytes = AMPLE_BYTES
         self._estimate_space = estimate_space
         self._usage_due_s = clock.monotonic_s() + USAGE_INTERVAL_S
@@ -247,7 +248,9 @@ class ReplicaClient(BlobPeer):
             if self._needs_probe(now_s, stalled_s):
                 if not is_probing:
                     self._was_needed = self._is_suspected = False
-                    self._probed_s = now_s
+                    # A probe times out in real time, of which a starved process gets only a part.
+                    is_still_silent = self._heard_s < self._probed_s
+                    self._probed_s = now_s - (self._earlier_probes_s if is_still_silent else 0.0)
                     self._probing = self._prober.submit(self._probe)
             elif reported is None and now_s - self._last_heartbeat_s >= HEARTBEAT_S:
                 self._last_heartbeat_s = now_s
@@ -313,6 +316,7 @@ class ReplicaClient(BlobPeer):
             with closing(self._client.connect_patiently(PROBE_S_MAX)) as connection:
                 connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
         except PEER_ERRORS as error:
+            self._earlier_probes_s = self._clock.monotonic_s() - self._probed_s
             self.mark_down(error)
             return
         self._heard_s = now_s = self._clock.monotonic_s()

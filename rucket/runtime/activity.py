@@ -153,11 +153,11 @@ class Activity(IdleTimer):
             if timeout is not None:
                 timeout.cancel()
 
-    def block_while_idle(self, wakeup: threading.Event) -> None:
+    def block_while_idle(self, wakeup: threading.Event, timeout_s: float) -> None:
         """Like `wait_while_idle`, for a thread. Setting `wakeup` also ends the wait."""
         self._thread_wakeups.append(wakeup)
         if self.is_idle():
-            wakeup.wait(self._until_poll_s())
+            wakeup.wait(min(timeout_s, self._until_poll_s()))
         self._thread_wakeups.remove(wakeup)
         wakeup.clear()
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.algorithms.health import Health
 from rucket.model.messages.node_space import AMPLE_BYTES
+from rucket.net.cluster import link_session
 from rucket.net.cluster.link_loops import LinkLoop
 from rucket.net.elastic_threads import ElasticThreads
 
@@ -78,8 +79,8 @@ class NodeActivity(Protocol):
         """Returns whether the node belongs to a dormant machine."""
         ...
 
-    def block_while_idle(self, wakeup: threading.Event) -> None:
-        """Waits for activity, the next slow poll or `wakeup`, if the node is idle."""
+    def block_while_idle(self, wakeup: threading.Event, timeout_s: float) -> None:
+        """Waits for activity, the next slow poll, `wakeup` or the timeout, if the node is idle."""
         ...
 
 
@@ -93,8 +94,8 @@ class PeerMonitor:
             Pass None if this process sends them itself.
         write_report: publishes this process's health report.
         read_space, write_space: the same for the free space of the peers.
-        activity: a failed peer keeps the node active. A reader of the report suspends its checks
-            while the node is idle. Heartbeats stop only on a dormant machine, whose supervisor
+        activity: a failed peer keeps the node active. A reader of the report checks rarely
+            while the node is idle. Heartbeats slow down only on a dormant machine, whose supervisor
             watches the nodes instead.
         tick: see `RunningTime.tick`.
         bulk_thread_count: the number of threads that share the peers' bulk connections. With 0,
@@ -184,7 +185,8 @@ class PeerMonitor:
                 peer.suspend_heartbeats()
         elif self._read_report is None:
             return
-        activity.block_while_idle(self._wakeup)
+        # A slow upload outlasts the activity of its request, and only a check keeps its links open.
+        activity.block_while_idle(self._wakeup, link_session.KEEP_ALIVE_S)
 
     def _pause(self, interval_s: float) -> bool:
         """Waits for the next check, and returns whether the monitor is still open."""

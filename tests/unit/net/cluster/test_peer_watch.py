@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import queue
 import threading
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
@@ -9,11 +10,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.algorithms.health import Health
+from rucket.model.algorithms.liveness import PATIENCE_MAX, SILENT_S
 from rucket.model.names import BlobId
 from rucket.net.clients.http_client import HttpClient
-from rucket.net.cluster import peer_watch
+from rucket.net.cluster import link_session, peer_watch
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import ReplicaClient
+from rucket.runtime import activity
 from rucket.runtime.system import SystemClock
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceLoop
@@ -147,3 +150,46 @@ def test_an_outdated_report_does_not_keep_a_running_peer_down(node: Node, stack:
     gateway.check_until(lambda: not client.is_unreachable)
 
     assert client.read_first(BlobId(bytes(16)), 0, 1) is None
+
+
+def test_a_dormant_machine_checks_its_links_in_time_for_keep_alives(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(activity, "SERVER_POLL_S", 1e9)
+    monkeypatch.setattr(link_session, "KEEP_ALIVE_S", 0.01)
+    dormant, is_checked = activity.Activity(), threading.Event()
+    dormant.start(0.0, may_be_dormant=True)
+
+    def read_report() -> dict[str, Health]:
+        is_checked.set()
+        return {}
+
+    with closing(PeerMonitor(read_report=read_report, activity=dormant)):
+        assert is_checked.wait(WAIT_S_MAX)
+
+
+def test_the_waits_of_consecutive_probes_add_up_in_a_starved_process(
+    node: Node, stack: ExitStack
+) -> None:
+    timeouts: queue.SimpleQueue[TimeoutError] = queue.SimpleQueue()
+
+    class Frozen(HttpClient):
+        def open_socket(self) -> socket.socket:
+            raise timeouts.get()
+
+    clock, watch = _Clock(), stack.enter_context(closing(PeerMonitor(read_report=dict)))
+    http = Frozen(f"https://{HOST}:{node.port}", WAIT_S_MAX, node.tls[1], "", clock)
+    client = ReplicaClient("peer", http, clock, watch, patience=lambda: PATIENCE_MAX)
+    stack.callback(client.close)
+    client.mark_down(TimeoutError())
+
+    verdicts = []
+    for _ in range(2):
+        watch.check()
+        # A probe times out in real time, of which a starved process gets only a part.
+        clock.now_s += 0.6 * PATIENCE_MAX * SILENT_S
+        verdicts.append(watch.check()["peer"])
+        timeouts.put(TimeoutError())
+        client._probing.result(WAIT_S_MAX)
+
+    assert verdicts == [Health.HEALTHY, Health.FAILED]

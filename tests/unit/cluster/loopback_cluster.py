@@ -13,6 +13,7 @@ from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy, ReplicatedBlobs
 from rucket.cluster.members import Members
 from rucket.disk.os_disk import OsDisk
+from rucket.model.algorithms.liveness import PATIENCE_MAX
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import ClusterNode, NodeState
 from rucket.net.clients.http_client import HttpClient
@@ -189,7 +190,12 @@ class Node:
     def client(self) -> ReplicaClient:
         """As another member has it; more patient, as all nodes share one process here."""
         return client_of(
-            self.name, self.port, self.tls[1], timeout_s=WAIT_S_MAX, has_link=self.has_link
+            self.name,
+            self.port,
+            self.tls[1],
+            timeout_s=WAIT_S_MAX,
+            has_link=self.has_link,
+            patience=PATIENCE_MAX,
         )
 
 
@@ -203,6 +209,7 @@ def client_of(
     has_link: bool = True,
     trusted_network: bytes = b"",
     is_tls_only: bool = False,
+    patience: float = 1.0,
 ) -> ReplicaClient:
     """A node on this machine, as another member has it."""
     clock = SystemClock()
@@ -214,6 +221,7 @@ def client_of(
         is_fragment_run=is_fragment_run,
         trusted_network=trusted_network,
         is_tls_only=is_tls_only,
+        patience=lambda: patience,
     )
     made._watch.uses_links = has_link
     return made

@@ -1,4 +1,4 @@
-"""Check a stack or any S3 endpoint. This is safe to run in production."""
+"""Check a stack or any S3 endpoint. Some of the test buckets are briefly public."""
 
 from __future__ import annotations
 

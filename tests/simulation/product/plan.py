@@ -107,7 +107,7 @@ class Plan:
         pause_s: the average time between two requests of a client.
         is_concentrated: whether procedures and faults hit the same region at about the same time.
         slow_share: the share of objects whose transfer to another region takes seconds.
-        idles: whether the servers must be able to become idle, so that nobody polls their status.
+        idles: whether the run skips status polls, which would keep the servers active.
     """
 
     node_counts: tuple[int, ...]

@@ -37,6 +37,7 @@ class RandomReads:
 
     object_count: int
     size_bytes: int = KIB
+    upload_connection_count: int = UPLOAD_CONNECTION_COUNT
     _readers: dict[str, Endpoint] = field(default_factory=dict, compare=False)
 
     @property
@@ -51,7 +52,7 @@ class RandomReads:
         for start in numbers[::UPLOAD_BATCH_COUNT]:
             batch = numbers[start : start + UPLOAD_BATCH_COUNT]
             requests = store.put_requests(PREFIX, batch, self.size_bytes)
-            store.send_all(requests, min(UPLOAD_CONNECTION_COUNT, len(requests)))
+            store.send_all(requests, min(self.upload_connection_count, len(requests)))
         headers = store.s3().head_bucket(Bucket=store.bucket)["ResponseMetadata"]["HTTPHeaders"]
         is_rucket = headers.get("server") == "Rucket"
         self._readers[store.name] = _create_reader(store) if is_rucket else store.endpoint
@@ -100,7 +101,12 @@ def add_random_reads_flag(parser: argparse.ArgumentParser) -> None:
 
 def random_reads_of(options: argparse.Namespace) -> list[RandomReads]:
     """Return the workload if the options enable it."""
-    return [RandomReads(options.random_reads)] if options.random_reads else []
+    if not options.random_reads:
+        return []
+    # A server with little memory refuses the usual number of concurrent uploads.
+    is_limited = getattr(options, "memory_mib", None) is not None
+    connection_count = CONNECTION_COUNT if is_limited else UPLOAD_CONNECTION_COUNT
+    return [RandomReads(options.random_reads, upload_connection_count=connection_count)]
 
 
 def _create_reader(store: Store) -> Endpoint:

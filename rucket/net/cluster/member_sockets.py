@@ -32,6 +32,7 @@ from rucket.net.sockets.acceptor import (
     ACCEPT_BATCH_SIZE,
     Acceptor,
     detach_for_transport,
+    has_disconnected,
     peek_first_bytes,
 )
 from rucket.net.sockets.framed_connection import FramedConnection, FramingFault
@@ -276,6 +277,8 @@ class MemberListener(Listener):
             raise _RefusedError(
                 Refusal.NO_TLS, "the client does not use TLS, so it is not a Rucket node"
             )
+        if has_disconnected(client):  # It has not seen the certificate, so it has not rejected it.
+            raise ConnectionLostError("the client did not wait for the handshake")
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: connection,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import select
 import socket
 from typing import TYPE_CHECKING, Final
 
@@ -101,6 +102,13 @@ async def peek_first_bytes(client: socket.socket, count_max: int) -> bytes:
     finally:
         loop.remove_reader(client)
     return client.recv(count_max, socket.MSG_PEEK)
+
+
+def has_disconnected(client: socket.socket) -> bool:
+    """Returns whether the client has closed the connection, even if unread data remains."""
+    poller = select.poll()
+    poller.register(client, getattr(select, "POLLRDHUP", select.POLLHUP))  # macOS lacks POLLRDHUP.
+    return bool(poller.poll(0))
 
 
 def detach_for_transport(client: socket.socket) -> socket.socket:

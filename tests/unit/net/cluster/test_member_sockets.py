@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 import zlib
 from contextlib import ExitStack, closing, suppress
 from typing import TYPE_CHECKING
@@ -238,6 +239,28 @@ def test_who_is_refused_is_counted_and_keeps_nobody_away(
     _run(scenario)
 
     assert caplog.text.count("refused a cluster connection from 127.0.0.1") == 1
+
+
+def test_a_peer_that_gave_up_on_a_frozen_node_is_not_reported_for_its_secret():
+    async def scenario(region):
+        with closing(await region.listen("a")):
+            region.addresses["b"] = (HOST, 0)
+            hello = ssl.MemoryBIO()
+            tls = MemberIdentity("b", SECRET, SystemClock()).client
+            with pytest.raises(ssl.SSLWantReadError):
+                tls.wrap_bio(
+                    ssl.MemoryBIO(), hello, server_hostname=server_name("a")
+                ).do_handshake()
+            # These calls block the listener's event loop until the peer has disconnected.
+            with socket.create_connection(region.addresses["a"]) as peer:
+                peer.sendall(hello.read())
+
+            with closing(await region.member("b").connect("a")) as connection:
+                assert await _send_request(connection, b"thawed") == [b"b thawed"]
+
+            assert region.refused_reasons == []
+
+    _run(scenario)
 
 
 def test_a_flood_of_silent_connections_keeps_no_member_away() -> None:

@@ -44,6 +44,7 @@ SCENARIOS = {
     "idle_machine": (Plan((3,), idles=True), partial(idle_and_wake, is_machine=True)),
     "idle_cluster": (Plan((3,), idles=True), idle_and_wake),
     "idle_regions": (Plan((1, 1), idles=True), idle_and_wake),
+    "idle_cluster_region": (Plan((3, 1), idles=True), idle_and_wake),
 }
 
 

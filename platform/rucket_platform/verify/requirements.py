@@ -135,7 +135,9 @@ class Requirements:
         for one in results:
             if one.status not in {Status.PASSED, Status.NOT_APPLICABLE}:
                 names += [one.area, one.name, *(each.name for each in one.evidence.differences)]
-        unused = [repr(name) for name in self.accepted if not _find([name], *names)]
+        # A single difference, whose name has a slash, may belong to a check that `--only` omits.
+        reviewed = [name for name in self.accepted if not (self.only and "/" in name)]
+        unused = [repr(name) for name in reviewed if not _find([name], *names)]
         if not unused:
             return None
         text = (

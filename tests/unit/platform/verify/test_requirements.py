@@ -3,6 +3,7 @@
 import random
 import threading
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -89,6 +90,14 @@ def test_an_acceptance_that_hides_nothing_is_reported(read):
     runner.run([[check(Status.FAILED)]], None)
 
     assert "accepts 'If-Mtach', but" in requirements.review(runner.results, ()).text
+
+
+def test_a_narrowed_run_does_not_report_the_differences_of_other_checks(read):
+    requirements = read('accept = ["key-names/dots", "If-Mtach"]')
+    narrowed = replace(requirements, only=("Tags",))
+
+    assert "accepts 'key-names/dots', 'If-Mtach', but" in requirements.review((), ()).text
+    assert "accepts 'If-Mtach', but" in narrowed.review((), ()).text
 
 
 def test_the_first_failure_ends_the_run_without_waiting_for_other_checks():

@@ -6,12 +6,15 @@ from typing import TYPE_CHECKING
 
 from pulumi.automation import EngineEvent, OpType, StepEventMetadata
 
+from rucket_platform.installation import scripts_directory
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
     from rucket_platform.tools.progress import Progress
 
+_PROVIDER = "pulumi-resource-rucket"
 _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.CREATE: ("+", "created"),
     OpType.UPDATE: ("~", "changed"),
@@ -70,7 +73,8 @@ class EngineDisplay:
         self, progress: Progress, show: Callable[[str], None], *, is_preview: bool = False
     ) -> None:
         self._tense = "would be " if is_preview else ""
-        self._warnings: set[str] = set()
+        # `rucketctl` puts its own provider on PATH, so the user cannot act on this warning.
+        self._warnings = {f"using {_PROVIDER} from $PATH at {scripts_directory() / _PROVIDER}"}
         self._progress = progress
         self._show = show
         self.problems: list[str] = []
@@ -96,6 +100,8 @@ class EngineDisplay:
             return
         self.change_count += 1
         sign, verb = _VERBS[step.op]
+        if step.op is OpType.DELETE and step.old is not None and step.old.retain_on_delete:
+            verb = "removed from the stack"
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
         self._progress.log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
 

@@ -3,7 +3,10 @@
 import asyncio
 import io
 import json
+import sys
+from pathlib import Path
 
+import pytest
 from pulumi.automation import EngineEvent, OpType, ResOutputsEvent, StepEventMetadata
 from rich.console import Console
 
@@ -12,12 +15,38 @@ from rucket_platform.stacks.display import EngineDisplay
 from rucket_platform.tools.progress import Progress
 
 
-def _preview_update(token):
+def _display(event, **options):
     output = io.StringIO()
-    display = EngineDisplay(Progress(Console(file=output)), print, is_preview=True)
-    step = StepEventMetadata(OpType.UPDATE, f"urn:pulumi:test::rucket::{token}::ci", token, "")
-    display.on_event(EngineEvent(0, 0, res_outputs_event=ResOutputsEvent(step)))
+    display = EngineDisplay(Progress(Console(file=output)), print, **options)
+    display.on_event(event)
     return display.change_count, output.getvalue()
+
+
+def _preview_update(token):
+    step = StepEventMetadata(OpType.UPDATE, f"urn:pulumi:test::rucket::{token}::ci", token, "")
+    return _display(EngineEvent(0, 0, res_outputs_event=ResOutputsEvent(step)), is_preview=True)
+
+
+@pytest.mark.parametrize(
+    ("is_retained", "verb"), [(False, "removed"), (True, "removed from the stack")]
+)
+def test_a_bucket_that_stays_on_the_server_is_not_shown_as_removed(is_retained, verb):
+    old = {"urn": "::backups", "type": "rucket:platform:Bucket", "retainOnDelete": is_retained}
+    step = {**old, "op": "delete", "old": old}
+
+    shown = _display(EngineEvent.from_json({"resOutputsEvent": {"metadata": step}}))
+
+    assert shown == (1, f"  - bucket backups {verb}\n")
+
+
+@pytest.mark.parametrize(
+    ("directory", "is_shown"), [(Path(sys.executable).parent, False), ("/opt/other", True)]
+)
+def test_only_the_provider_of_another_installation_causes_a_warning(directory, is_shown):
+    text = f"warning: using pulumi-resource-rucket from $PATH at {directory}/pulumi-resource-rucket"
+    event = EngineEvent.from_json({"diagnosticEvent": {"message": text, "severity": "warning"}})
+
+    assert bool(_display(event)[1]) == is_shown
 
 
 def test_preview_shows_a_changed_iam_policy():

@@ -180,6 +180,7 @@ def _run_and_evaluate(
         elif Requirement.DEPLOYMENT in scenario.needs and not measures_loss:
             records.divergence_count = count_differences(direct_clients, bucket, PREFIX)
 
+    stage.check()
     with ExitStack() as running:
         running.enter_context(old_objects.writing(_old_object_clients(stage, running)))
         clients.start()

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 _RECONNECT_S: Final = 0.2
 _HANDSHAKE_S_MAX: Final = 5.0
 _IDLE_S_MAX: Final = 5.0
+_LOGGED_ERRORS_MAX: Final = 8
 _UNLOGGED_FAILURES_MAX: Final = 5
 """The number of failed connection attempts before a warning is logged. A peer that is restarting
 exceeds this limit, so restarts are logged.
@@ -88,20 +89,21 @@ class _Link:
         self.name = ""  # The peer's consensus name. Empty while the link is down.
         self.handshakes_sent_s: deque[float] = deque()  # The send times of unanswered handshakes.
         self._failure_count = 0
-        self._logged_error = ""
+        self._logged_errors: deque[str] = deque(maxlen=_LOGGED_ERRORS_MAX)
 
     def record_failure(self, error: ConnectionLostError) -> None:
         """Records a failed connection attempt, and logs each distinct reason once."""
         self._failure_count += 1
-        if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) != self._logged_error:
-            self._logged_error = str(error)
+        if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) not in self._logged_errors:
+            self._logged_errors.append(str(error))
             _logger.warning("cannot open a metadata connection to another node: %s", error)
 
     def record_success(self, node: str) -> None:
         """Records a successful connection."""
-        if self._logged_error:
+        if self._logged_errors:
             _logger.warning("the metadata connection to node %s has been restored", node)
-        self._failure_count, self._logged_error = 0, ""
+        self._failure_count = 0
+        self._logged_errors.clear()
 
 
 class Links:

@@ -149,7 +149,7 @@ class MemberSockets(MemberTransport):
             return explain_certificate_error(error)
         if isinstance(error, ConnectionLostError) and not isinstance(error, UnknownHelloError):
             return "the peer closed the connection: see its log for the reason"
-        return str(error)
+        return str(error) or "the connection was closed during the handshake"
 
     @override
     async def listen(self, handler: Callable[[Connection, str], Awaitable[None]]) -> MemberListener:

@@ -114,8 +114,9 @@ def test_why_a_member_cant_be_reached_is_said_once(caplog: pytest.LogCaptureFixt
         peer.refuses = "can't connect to b"
         await Links(peer, ["b"], tasks, SimulatedClock(scheduler, "a"), _User()).start()  # type: ignore[arg-type]
         await tasks.sleep(30)
-        peer.refuses = "b has another secret"
-        await tasks.sleep(30)
+        for reason in ("b has another secret", "can't connect to b") * 2:
+            peer.refuses = reason
+            await tasks.sleep(30)
         peer.refuses = ""
         await tasks.sleep(30)
 

@@ -263,6 +263,20 @@ def test_a_peer_that_gave_up_on_a_frozen_node_is_not_reported_for_its_secret():
     _run(scenario)
 
 
+def test_a_proxy_that_closes_the_connection_is_reported_with_a_reason():
+    async def close(reader, writer):
+        await reader.read(MIB)
+        writer.close()
+
+    async def scenario(region):
+        async with await asyncio.start_server(close, HOST, 0) as proxy:
+            region.addresses["a"] = proxy.sockets[0].getsockname()
+            with pytest.raises(ConnectionLostError, match="closed during the handshake"):
+                await region.member("b").connect("a")
+
+    _run(scenario)
+
+
 def test_a_flood_of_silent_connections_keeps_no_member_away() -> None:
     """Whoever waits longest makes room."""
 

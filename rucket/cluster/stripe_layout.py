@@ -86,9 +86,13 @@ class StripeLayoutCheck:
         """See `LayoutCheck.is_as_safe`."""
         members = self._members
         new, old = take_census(self._local, members, [blob_id, other_id])
+        target = full_spare_count(blob_id, members.map.policy.replica_count)
+        # Equal counts can mislead. A missing disk may return with its part of the old blob, and a
+        # node with several slots loses several fragments at once.
+        if slot_count_of(blob_id) > 1 or not self.is_at_risk(other_id):
+            return new.spare_count >= target
         # A holder that did not respond probably still has its part of the old blob.
         unconfirmed = [
             each for each in holders_of(members.map, other_id) if each in old.unreachable
         ]
-        target = full_spare_count(blob_id, members.map.policy.replica_count)
         return new.spare_count >= min(old.spare_count + len(unconfirmed), target)

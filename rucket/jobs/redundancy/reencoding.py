@@ -113,10 +113,10 @@ class LayoutCheck(Protocol):
         ...
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
-        """Returns whether the first blob currently tolerates as many node failures as the second
-        blob. This call blocks.
+        """Returns whether the first blob may replace the second blob. This call blocks.
 
-        The result is also True if the first blob has reached its own maximum redundancy.
+        The first blob must be complete. If the second blob is at risk, a first blob with one slot
+        per node only needs as many spare replicas or fragments.
         """
         ...
 

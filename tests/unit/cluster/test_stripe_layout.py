@@ -155,6 +155,9 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         assert not fit.is_as_safe(coded, other)
         assert not fit.is_as_safe(coded, copied)
         own.delete(copied)
+        assert not fit.is_as_safe(coded, copied), "only a blob at risk gets an incomplete copy"
+
+        fit.is_at_risk = lambda _: True
         assert fit.is_as_safe(coded, copied)
         assert not fit.is_as_safe(copied, other)
 

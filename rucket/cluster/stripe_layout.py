@@ -11,17 +11,21 @@ loss of `TOLERATED_LOSSES` nodes, or the loss of a failure domain.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.census import full_spare_count, take_census
+from rucket.cluster.blobs.census import full_spare_count, required_count, take_census
 from rucket.cluster.erasure import Profile
-from rucket.cluster.members import holders_of
+from rucket.cluster.members import holders_of, slots_of
+from rucket.cluster.placement import tolerated_count
+from rucket.cluster.slots import node_of
 from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.cluster.blobs.census import Census
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.replicas import ReplicaStore
@@ -89,10 +93,21 @@ class StripeLayoutCheck:
         target = full_spare_count(blob_id, members.map.policy.replica_count)
         # Equal counts can mislead. A missing disk may return with its part of the old blob, and a
         # node with several slots loses several fragments at once.
-        if slot_count_of(blob_id) > 1 or not self.is_at_risk(other_id):
+        if not self.is_at_risk(other_id) or (
+            slot_count_of(blob_id) > 1 and not self._survives_as_many_nodes(new, old)
+        ):
             return new.spare_count >= target
         # A holder that did not respond probably still has its part of the old blob.
         unconfirmed = [
             each for each in holders_of(members.map, other_id) if each in old.unreachable
         ]
         return new.spare_count >= min(old.spare_count + len(unconfirmed), target)
+
+    def _survives_as_many_nodes(self, new: Census, old: Census) -> bool:
+        """Returns whether a copy survives a node, and as many nodes as the repaired old blob."""
+        old_slots = {*old.fragment_numbers, *slots_of(self._members.map, old.blob_id)} - {""}
+        new_count, old_count = (
+            tolerated_count(Counter(map(node_of, slots)).values(), required_count(census.blob_id))
+            for census, slots in ((new, set(new.fragment_numbers)), (old, old_slots))
+        )
+        return new_count >= max(1, old_count)

@@ -115,8 +115,8 @@ class LayoutCheck(Protocol):
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """Returns whether the first blob may replace the second blob. This call blocks.
 
-        The first blob must be complete. If the second blob is at risk, a first blob with one slot
-        per node only needs as many spare replicas or fragments.
+        The first blob must be complete. If the second blob is at risk, the first blob only needs
+        as many spare replicas or fragments, and must survive the loss of as many nodes.
         """
         ...
 

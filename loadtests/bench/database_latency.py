@@ -35,6 +35,7 @@ _OBJECTS_TABLE = "05"
 _CHECKSUMS_SIZE_BYTES = 8
 _REPETITIONS = 15
 _IDLE_S = 2.0
+_IDLE_PERIOD_COUNT = 4
 _PSQL_TIMEOUT_S = 600.0
 
 
@@ -141,8 +142,9 @@ class _Requests:
         assert cluster.relay is not None, "the database is behind a relay"
         self._store, self._relay = cluster.store, cluster.relay
         self._idle_per_s = 0.0
-        idle = self._cost(partial(time.sleep, _IDLE_S))
-        self._idle_per_s = idle.statements / idle.elapsed_s
+        # Work that follows the start would raise the estimate, and hide a request's statements.
+        idle = [self._cost(partial(time.sleep, _IDLE_S)) for _ in range(_IDLE_PERIOD_COUNT)]
+        self._idle_per_s = min(each.statements / each.elapsed_s for each in idle)
 
     def measure_all(self) -> dict[str, _Cost]:
         folders = {"prefix": "d/", "delimiter": "/", "max-keys": str(VERSION_COUNT)}

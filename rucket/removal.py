@@ -214,7 +214,8 @@ class RelocationMaps(Protocol):
 def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id: BlobId) -> bool:
     """Deletes a blob from a device that is being drained. Returns False if the blob must be kept.
 
-    This is safe because the caller has synced a verified copy, and the copy can be opened.
+    This is safe because the caller has synced a verified copy, and the copy can be opened. A
+    fragment may instead have been superseded by a verified fragment in the same slot.
     """
     copy = devices.open_on_other_device(blob_id, holder)
     if copy is None:

@@ -25,6 +25,7 @@ _REMOVAL = "removal.py"
 _BLOB_METHODS = frozenset(
     {
         "delete",
+        "delete_fragment",
         "delete_local",
         "queue_delete",
         "delete_from_other_devices",

@@ -67,6 +67,14 @@ class ReplicaStore(Blobs, Protocol):
         """
         ...
 
+    def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
+        """Deletes only those files with this ID that start with `header`.
+
+        A disk that has returned may hold a different fragment under the same ID. Returns True if
+        the fragment was found and no different fragment takes its place.
+        """
+        ...
+
     def has_disk_for(self, file_id: BlobId) -> bool:
         """Returns whether a slot's file fits on a disk that has no other slot of the blob.
 

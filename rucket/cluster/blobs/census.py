@@ -146,7 +146,7 @@ def stored_fragment_number(local: ReplicaStore, blob_id: BlobId) -> int | None:
     Raises:
         DeviceError: the process is out of file descriptors or memory, so the result is unknown.
     """
-    return _fragment_number_of(blob_id, _local_head(local, blob_id))
+    return fragment_number_of(blob_id, _local_head(local, blob_id))
 
 
 def _local_head(local: ReplicaStore, blob_id: BlobId) -> BlobHead | None:
@@ -169,13 +169,14 @@ def _send_request(peer: BlobPeer, files: Sequence[tuple[Census, BlobId]]) -> Non
 
 
 def _record(census: Census, name: str, head: BlobHead | None) -> None:
-    number = _fragment_number_of(census.blob_id, head)
+    number = fragment_number_of(census.blob_id, head)
     if head is not None and number is not None:
         census.fragment_numbers[name] = number
         census.size_bytes = head.size_bytes
 
 
-def _fragment_number_of(blob_id: BlobId, head: BlobHead | None) -> int | None:
+def fragment_number_of(blob_id: BlobId, head: BlobHead | None) -> int | None:
+    """Returns the number in a file's header, `REPLICA`, or None if the file is unusable."""
     if head is None:
         return None
     coding = coding_of(blob_id)

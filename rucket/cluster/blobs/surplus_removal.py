@@ -13,8 +13,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.blobs.census import fragment_number_of
 from rucket.cluster.blobs.fragment_plan import fragment_keepers
 from rucket.cluster.blobs.group_census import census_of_holders
+from rucket.cluster.erasure import HEADER_SIZE_BYTES
 from rucket.cluster.members import slots_of
 from rucket.cluster.slots import file_in, slot_name
 from rucket.model.identifiers.slot_ids import blob_of
@@ -113,14 +115,21 @@ class SurplusRemoval:
 
         This is safe because the number of distinct fragments stays the same, and because the other
         holder never deletes its fragment as a duplicate (`fragment_keepers`).
+
+        Returns whether the slot is free. A different fragment on another local disk is kept.
         """
         (evidence,) = self._query_holders([blob_id])
         census, slot = evidence.census, slot_name(self._members.local_name, blob_id)
         holders = slots_of(evidence.cluster_map, census.blob_id)
         if slot not in holders or slot not in census.fragment_numbers:
             return False
-        keeper = fragment_keepers(holders, census)[census.fragment_numbers[slot]]
-        return keeper != slot and self._delete(slot, evidence)
+        number = census.fragment_numbers[slot]
+        if fragment_keepers(holders, census)[number] == slot:
+            return False
+        head = self._local.head_of(blob_id, HEADER_SIZE_BYTES)
+        if head is None or fragment_number_of(blob_id, head) != number:
+            return False
+        return self._delete(slot, evidence, head.data)
 
     def _query_holders(self, file_ids: Sequence[BlobId]) -> list[_Evidence]:
         cluster_map, started_s = self._members.map, self._clock.monotonic_s()
@@ -129,11 +138,15 @@ class SurplusRemoval:
         by_blob = dict(zip(blob_ids, censuses, strict=True))
         return [_Evidence(by_blob[blob_of(each)], cluster_map, started_s) for each in file_ids]
 
-    def _delete(self, slot: str, evidence: _Evidence) -> bool:
+    def _delete(self, slot: str, evidence: _Evidence, header: bytes | None = None) -> bool:
         is_fresh = self._clock.monotonic_s() - evidence.started_s <= CENSUS_AGE_S_MAX
         if not (self.is_settled() and evidence.cluster_map is self._map and is_fresh):
             return False
-        self._local.delete(file_in(slot, evidence.census.blob_id))
+        file_id, is_free = file_in(slot, evidence.census.blob_id), True
+        if header is None:
+            self._local.delete(file_id)
+        else:
+            is_free = self._local.delete_fragment(file_id, header)
         if self._members.map is not evidence.cluster_map:
             self._inspect(evidence.census.blob_id)
-        return True
+        return is_free

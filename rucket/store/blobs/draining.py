@@ -37,15 +37,18 @@ from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
+from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.failover_readers import IDENTIFYING_BYTES
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_walk import read_record_header
 from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterator, Mapping
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
+    from rucket.ports.blobs import BlobReader
     from rucket.ports.disk import File
     from rucket.store.blobs.blob_ids import PackedOrigin
     from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -97,6 +100,18 @@ def copy_blob(
     except BaseException:
         writer.abort()
         raise
+
+
+def verify_and_close(reader: BlobReader) -> Generator[int, None, bool]:
+    """Reads a whole file, and returns whether it is intact. Yields the size of each read."""
+    try:
+        for offset in range(0, reader.size_bytes, CHUNK_SIZE_BYTES):
+            yield len(reader.read(offset, min(CHUNK_SIZE_BYTES, reader.size_bytes - offset)))
+    except (CorruptionError, DeviceError):
+        return False
+    finally:
+        reader.close()
+    return True
 
 
 class DeviceDrain:
@@ -227,9 +242,10 @@ class DeviceDrain:
             self._skip(f"blob {blob_id.hex()}", str(error))
             return
         try:
-            yield from copy_blob(
-                self._node_blobs, self._number, blob_id, reader.size_bytes, reader.read
-            )
+            if not (yield from self._is_superseded(blob_id, reader)):
+                yield from copy_blob(
+                    self._node_blobs, self._number, blob_id, reader.size_bytes, reader.read
+                )
         except CorruptionError as error:
             self._skip(f"blob {blob_id.hex()}", str(error))
             return
@@ -247,6 +263,19 @@ class DeviceDrain:
             is_moved = removal.remove_drained_file(source, self._node_blobs, self._number, blob_id)
         if is_moved:
             self._observer.moved(reader.size_bytes)
+
+    def _is_superseded(self, file_id: BlobId, reader: BlobReader) -> Generator[int, None, bool]:
+        """Returns whether a remaining device fills this file's slot with another, intact fragment.
+
+        Other nodes rely on the fragment that a census finds, so a copy must not replace it.
+        """
+        if coding_of(file_id) is None:
+            return False
+        head = self._node_blobs.head_of(file_id, IDENTIFYING_BYTES)
+        if head is None or head.data == reader.read(0, min(IDENTIFYING_BYTES, reader.size_bytes)):
+            return False
+        other = self._node_blobs.open_on_remaining_device(file_id, self._number)
+        return other is not None and (yield from verify_and_close(other))
 
     def _move_segment(self, segment_id: bytes) -> Iterator[int]:
         yield _OPEN_COST_BYTES

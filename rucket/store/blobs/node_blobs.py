@@ -49,6 +49,7 @@ from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_space import DeviceSpace
 from rucket.store.blobs.device_table import DeviceTable
 from rucket.store.blobs.device_writers import DeviceWriter, SlotWriter, no_free_disk
+from rucket.store.blobs.failover_readers import FailoverReader, FragmentFailoverReader
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.node_listing import NodeListing
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
@@ -492,7 +493,8 @@ class NodeBlobs(Blobs):
 
     def _with_failover(self, blob_id: BlobId, number: int, reader: BlobReader) -> BlobReader:
         if self._has_relocated_blobs or self._locator.is_spread:
-            return _FailoverReader(self, blob_id, number, reader)
+            wrapper = FailoverReader if coding_of(blob_id) is None else FragmentFailoverReader
+            return wrapper(self.open_on_other_device, blob_id, number, reader)
         return reader
 
     @override
@@ -503,6 +505,24 @@ class NodeBlobs(Blobs):
             return
         for file_id in slot_ids(blob_id) if slot_of(blob_id) is None else [blob_id]:
             self._delete_file(file_id, self._table.devices)
+
+    def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
+        """See `ReplicaStore.delete_fragment`."""
+        matches: dict[int, bool] = {}
+        for number, device in self._table.devices.items():
+            is_lost = self._table.flags.has(number, DeviceFlag.LOST)
+            if is_lost or self._table.is_unresponsive(number):
+                continue
+            with (
+                contextlib.suppress(FileNotFoundError, OperatingError),
+                contextlib.closing(device.blobs.open(file_id)) as reader,
+            ):
+                matches[number] = reader.read(0, len(header)) == header
+        matching = [number for number, is_match in matches.items() if is_match]
+        self._delete_file(file_id, matching)
+        # Nothing is ever deleted from an old device, so its files must not block the slot.
+        remaining = matches.keys() - matching
+        return bool(matching) and all(self._table.devices[each].is_old for each in remaining)
 
     def _delete_file(self, blob_id: BlobId, numbers: Iterable[int]) -> None:
         # The order matters. A blob that is being moved is deleted at its source first, and the
@@ -535,43 +555,3 @@ def _write_batch(
         blobs.pack_replicas(replicas)
     else:
         blobs.store_replicas(replicas)
-
-
-class _FailoverReader:
-    """A `BlobReader` for a blob that may exist on two devices.
-
-    Blobs are still read from a failed device as long as it is present. If a read fails, the reader
-    switches to a copy on another device, if there is one.
-    """
-
-    __slots__ = ("_blob_id", "_blobs", "_holder", "_reader", "size_bytes")
-
-    def __init__(self, blobs: NodeBlobs, blob_id: BlobId, holder: int, reader: BlobReader) -> None:
-        self._blobs = blobs
-        self._blob_id = blob_id
-        self._holder = holder
-        self._reader = reader
-        self.size_bytes = reader.size_bytes
-
-    def read(self, offset: int, size_bytes: int) -> bytes:
-        """See `BlobReader.read`."""
-        try:
-            return self._reader.read(offset, size_bytes)
-        except (CorruptionError, DeviceError):
-            copy = self._blobs.open_on_other_device(self._blob_id, self._holder)
-            if copy is None:
-                raise
-            self._reader.close()
-            self._reader = copy
-            return copy.read(offset, size_bytes)
-
-    def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
-        """See `BlobReader.read_cached`."""
-        try:
-            return self._reader.read_cached(offset, size_bytes)
-        except (CorruptionError, DeviceError):
-            return None  # `read` will find a copy or raise the error.
-
-    def close(self) -> None:
-        """See `BlobReader.close`."""
-        self._reader.close()

@@ -27,7 +27,7 @@ from rucket.model.errors import CorruptionError, DeviceError, FilePermissionErro
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
-from rucket.store.blobs.draining import CHUNK_SIZE_BYTES, copy_blob
+from rucket.store.blobs.draining import copy_blob, verify_and_close
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
 if TYPE_CHECKING:
@@ -213,17 +213,7 @@ class DeviceRescue:
         The copy is read in full, because a crash may have left it incomplete.
         """
         copy = self._node_blobs.open_on_remaining_device(blob_id, self._number)
-        if copy is None:
-            return False
-        try:
-            for offset in range(0, copy.size_bytes, CHUNK_SIZE_BYTES):
-                size_bytes = min(CHUNK_SIZE_BYTES, copy.size_bytes - offset)
-                yield len(copy.read(offset, size_bytes))
-        except (CorruptionError, DeviceError):
-            return False
-        finally:
-            copy.close()
-        return True
+        return copy is not None and (yield from verify_and_close(copy))
 
 
 def _source_reader(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:

@@ -44,6 +44,11 @@ def test_a_write_to_an_open_file_of_a_lost_device_counts_as_destroyed():
     run_seed(415035071)
 
 
+@pytest.mark.slow
+def test_the_removal_of_a_duplicate_keeps_another_fragment_on_a_returned_disk():
+    run_seed(600060044)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """A failure can therefore be replayed."""
     assert run_seed(1) == run_seed(1)

@@ -1,0 +1,104 @@
+"""A disk that returns after a repair leaves two different fragments under one file ID."""
+
+from contextlib import closing
+
+import pytest
+
+from rucket.model.errors import CorruptionError
+from rucket.model.identifiers.slot_ids import slot_ids
+from rucket.runtime.system import SystemRandom
+from rucket.store.blobs.blob_ids import new_coded_blob_id
+from rucket.store.blobs.draining import DeviceDrain
+from tests.unit.store.blobs.replica_node import ReplicaNode
+
+SIZE_BYTES = 400_000
+REBUILT, STALE = b"r" * SIZE_BYTES, b"s" * SIZE_BYTES
+
+
+@pytest.fixture(params=[1, 2], ids=["one-slot", "two-slots"])
+def file_id(request):
+    return slot_ids(new_coded_blob_id(0, 4, 2, SystemRandom(), request.param))[0]
+
+
+@pytest.fixture
+def node(tmp_path):
+    """Device 1 is draining, so the file on device 0 is the one that readers find."""
+    with closing(ReplicaNode(tmp_path, {0: 1, 1: 1}, draining=[1])) as node:
+        yield node
+
+
+class _IgnoredProgress:
+    def moved(self, size_bytes):
+        pass
+
+    def passed(self, skipped_count):
+        pass
+
+
+def store(node, file_id, *bodies):
+    for number, body in enumerate(bodies):
+        node.devices[number].store_replicas([(file_id, body)])
+
+
+def damage_first_device(node, offset):
+    with min(node.files()).open("r+b") as file:
+        file.seek(offset)
+        file.write(b"damage")
+
+
+def drain(node):
+    job = DeviceDrain(1, node.devices[1], node.blobs, lambda _: iter(()), _IgnoredProgress())
+    for _ in range(10):
+        job.step()
+    assert job.is_empty
+
+
+@pytest.mark.parametrize("method", ["read", "read_cached"])
+def test_a_reader_does_not_continue_in_a_different_fragment(node, file_id, method):
+    store(node, file_id, REBUILT, STALE)
+    damage_first_device(node, 300_000)
+
+    with closing(node.blobs.open(file_id)) as reader:
+        assert bytes(getattr(reader, method)(0, 80) or reader.read(0, 80)) == REBUILT[:80]
+        with pytest.raises(CorruptionError):
+            reader.read(200_000, 200_000)
+
+
+@pytest.mark.parametrize("damaged_offset", [5000, 300_000])
+def test_a_reader_continues_in_a_copy_of_the_same_fragment(node, file_id, damaged_offset):
+    store(node, file_id, REBUILT, REBUILT)
+    damage_first_device(node, damaged_offset)
+
+    with closing(node.blobs.open(file_id)) as reader:
+        assert reader.read(0, 80) + reader.read(80, SIZE_BYTES - 80) == REBUILT
+
+
+def test_a_drain_keeps_the_fragment_that_the_cluster_counts(node, file_id):
+    store(node, file_id, REBUILT, STALE)
+
+    drain(node)
+
+    assert node.read(file_id) == REBUILT
+
+
+def test_a_drain_replaces_a_different_fragment_that_is_damaged(node, file_id):
+    store(node, file_id, REBUILT, STALE)
+    damage_first_device(node, 300_000)
+
+    drain(node)
+
+    assert node.read(file_id) == STALE
+
+
+def test_the_deletion_of_one_fragment_keeps_a_different_fragment(node, file_id):
+    store(node, file_id, REBUILT, STALE)
+
+    assert not node.blobs.delete_fragment(file_id, REBUILT[:80])
+    assert node.read(file_id) == STALE
+
+
+def test_the_deletion_of_one_fragment_includes_its_copies(node, file_id):
+    store(node, file_id, REBUILT, REBUILT)
+
+    assert node.blobs.delete_fragment(file_id, REBUILT[:80])
+    assert node.files() == []

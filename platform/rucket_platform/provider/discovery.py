@@ -21,7 +21,7 @@ from pulumi.runtime.settings import get_monitor
 from rucket_platform.installation import enclosing_project
 from rucket_platform.provider.schema.provider_schema import PACKAGE, VERSION
 
-_EXECUTABLE = f"pulumi-resource-{PACKAGE}"
+EXECUTABLE = f"pulumi-resource-{PACKAGE}"
 _INTERPRETERS = "rucket-projects"
 _LAUNCHER = f"""#!/bin/sh
 # Installed by Rucket. Starts the provider of the project in which Pulumi runs.
@@ -52,14 +52,14 @@ def make_provider_discoverable() -> None:
     except OSError as error:
         pulumi.log.warn(
             f"Cannot install Rucket's provider in {home}: {error}. Pulumi can still find the "
-            f"program {_EXECUTABLE} if you activate the virtual environment."
+            f"program {EXECUTABLE} if you activate the virtual environment."
         )
 
 
 def install_launcher(pulumi_home: Path, project: Path, python: str) -> Path:
     """Record that `project` runs the provider with `python`, and return the launcher's path."""
     record = pulumi_home.joinpath(_INTERPRETERS, *project.resolve().parts[1:], "python")
-    launcher = pulumi_home / "plugins" / f"resource-{PACKAGE}-v{VERSION}" / _EXECUTABLE
+    launcher = pulumi_home / "plugins" / f"resource-{PACKAGE}-v{VERSION}" / EXECUTABLE
     _replace(record, python, 0o600)
     _replace(launcher, _LAUNCHER, 0o700)
     return launcher

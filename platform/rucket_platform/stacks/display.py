@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from pulumi.automation import EngineEvent, OpType, StepEventMetadata
 
 from rucket_platform.installation import scripts_directory
+from rucket_platform.provider.discovery import EXECUTABLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
 
     from rucket_platform.tools.progress import Progress
 
-_PROVIDER = "pulumi-resource-rucket"
 _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.CREATE: ("+", "created"),
     OpType.UPDATE: ("~", "changed"),
@@ -74,7 +74,7 @@ class EngineDisplay:
     ) -> None:
         self._tense = "would be " if is_preview else ""
         # `rucketctl` puts its own provider on PATH, so the user cannot act on this warning.
-        self._warnings = {f"using {_PROVIDER} from $PATH at {scripts_directory() / _PROVIDER}"}
+        self._warnings = {f"using {EXECUTABLE} from $PATH at {scripts_directory() / EXECUTABLE}"}
         self._progress = progress
         self._show = show
         self.problems: list[str] = []

@@ -129,14 +129,14 @@ class Requirements:
         """Return whether the user has selected a protection, which must then not pass untested."""
         return check.area is Area.PROTECTION and bool(self.only)
 
-    def review(self, results: Sequence[Result], unselected: Iterable[Check]) -> Evidence | None:
+    def review(self, results: Sequence[Result], unselected: Sequence[Check]) -> Evidence | None:
         """Warn about accepted names that no longer hide anything, or that are misspelled."""
         names = [name for check in unselected for name in (check.area, check.name)]
         for one in results:
             if one.status not in {Status.PASSED, Status.NOT_APPLICABLE}:
                 names += [one.area, one.name, *(each.name for each in one.evidence.differences)]
-        # A single difference, whose name has a slash, may belong to a check that `--only` omits.
-        reviewed = [name for name in self.accepted if not (self.only and "/" in name)]
+        # A single difference, whose name has a slash, may belong to a check that did not run.
+        reviewed = [name for name in self.accepted if not (unselected and "/" in name)]
         unused = [repr(name) for name in reviewed if not _find([name], *names)]
         if not unused:
             return None

@@ -3,7 +3,6 @@
 import random
 import threading
 from contextlib import suppress
-from dataclasses import replace
 
 import pytest
 
@@ -94,10 +93,9 @@ def test_an_acceptance_that_hides_nothing_is_reported(read):
 
 def test_a_narrowed_run_does_not_report_the_differences_of_other_checks(read):
     requirements = read('accept = ["key-names/dots", "If-Mtach"]')
-    narrowed = replace(requirements, only=("Tags",))
 
     assert "accepts 'key-names/dots', 'If-Mtach', but" in requirements.review((), ()).text
-    assert "accepts 'If-Mtach', but" in narrowed.review((), ()).text
+    assert "accepts 'If-Mtach', but" in requirements.review((), [check()]).text
 
 
 def test_the_first_failure_ends_the_run_without_waiting_for_other_checks():

@@ -10,7 +10,7 @@ tell such files apart.
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -90,8 +90,9 @@ class FailoverReader:
 class FragmentFailoverReader(FailoverReader):
     """A `BlobReader` for a fragment, which never returns the bytes of two different fragments.
 
-    A caller's first read starts at a header, from which the caller takes the fragment number. A
-    copy is accepted only if it has the same bytes there.
+    A caller that needs the fragment number starts its first read at a header. A copy is accepted
+    only if it has the same bytes there. If the first read fails, the start of the file is compared
+    instead, so that a different fragment cannot hide damage in the fragment that a census counts.
     """
 
     __slots__ = ()
@@ -109,3 +110,10 @@ class FragmentFailoverReader(FailoverReader):
         if self._first_read is None and data:
             self._first_read = offset, bytes(data[:IDENTIFYING_BYTES])
         return data
+
+    @override
+    def _switch_to_copy(self) -> bool:
+        if self._first_read is None:
+            with suppress(CorruptionError, DeviceError):
+                self._first_read = 0, self._reader.read(0, min(IDENTIFYING_BYTES, self.size_bytes))
+        return super()._switch_to_copy()

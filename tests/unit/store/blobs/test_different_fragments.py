@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import CorruptionError
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.runtime.system import SystemRandom
@@ -62,6 +63,16 @@ def test_a_reader_does_not_continue_in_a_different_fragment(node, file_id, metho
         assert bytes(getattr(reader, method)(0, 80) or reader.read(0, 80)) == REBUILT[:80]
         with pytest.raises(CorruptionError):
             reader.read(200_000, 200_000)
+
+
+@pytest.mark.parametrize("start", [0, 200_000])
+def test_a_different_fragment_does_not_hide_damage_from_the_scrubber(node, file_id, start):
+    store(node, file_id, REBUILT, STALE)
+    damage_first_device(node, 300_000)
+    assert node.blobs.head_of(file_id, 80).data == REBUILT[:80]
+
+    with closing(node.blobs.open(file_id)) as reader, pytest.raises(CorruptionError):
+        verify_blob(reader, start, SIZE_BYTES)
 
 
 @pytest.mark.parametrize("damaged_offset", [5000, 300_000])

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
@@ -272,8 +272,11 @@ class DeviceDrain:
         if coding_of(file_id) is None:
             return False
         head = self._node_blobs.head_of(file_id, IDENTIFYING_BYTES)
-        if head is None or head.data == reader.read(0, min(IDENTIFYING_BYTES, reader.size_bytes)):
+        if head is None:
             return False
+        with suppress(CorruptionError):  # No census counts a file with a damaged header.
+            if head.data == reader.read(0, min(IDENTIFYING_BYTES, reader.size_bytes)):
+                return False
         other = self._node_blobs.open_on_remaining_device(file_id, self._number)
         return other is not None and (yield from verify_and_close(other))
 

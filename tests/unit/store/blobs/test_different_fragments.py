@@ -113,3 +113,14 @@ def test_the_deletion_of_one_fragment_includes_its_copies(node, file_id):
 
     assert node.blobs.delete_fragment(file_id, REBUILT[:80])
     assert node.files() == []
+
+
+def test_a_drain_removes_a_superseded_fragment_with_a_damaged_header(node, file_id):
+    store(node, file_id, REBUILT, STALE)
+    with max(node.files()).open("r+b") as file:
+        file.seek(5000)
+        file.write(b"damage")
+
+    drain(node)
+
+    assert node.read(file_id) == REBUILT

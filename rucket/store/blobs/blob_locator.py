@@ -101,6 +101,9 @@ class BlobLocator:
             yield from self._legacy_search_order(blob_id)
             return
         first = self.device_of(blob_id)
+        if coding_of(blob_id) is not None and self.uses_mirrors():
+            # Two devices may hold different fragments, and all processes must find the same file.
+            first = self._table.spread.ranked(blob_id)[0]
         if first in self._table.devices:
             yield first
         ranked = self._table.spread.ranked(blob_id)

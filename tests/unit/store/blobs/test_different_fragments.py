@@ -124,3 +124,17 @@ def test_a_drain_removes_a_superseded_fragment_with_a_damaged_header(node, file_
     drain(node)
 
     assert node.read(file_id) == REBUILT
+
+
+def test_all_processes_count_the_same_fragment_after_a_disk_returns(tmp_path, file_id):
+    with (
+        closing(ReplicaNode(tmp_path, {0: 1, 1: 1})) as first,
+        closing(ReplicaNode(tmp_path, {0: 1, 1: 1})) as second,
+    ):
+        home = first.blobs.device_of(file_id)
+        first.devices[1 - home].store_replicas([(file_id, REBUILT)])
+        assert first.read(file_id) == REBUILT
+
+        first.devices[home].store_replicas([(file_id, STALE)])
+
+        assert first.blobs.head_of(file_id, 80) == second.blobs.head_of(file_id, 80)

@@ -215,7 +215,8 @@ def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id
     """Deletes a blob from a device that is being drained. Returns False if the blob must be kept.
 
     This is safe because the caller has synced a verified copy, and the copy can be opened. A
-    fragment may instead have been superseded by a verified fragment in the same slot.
+    hidden fragment needs no copy if a census has just found the same fragment in another slot, or
+    if its header is damaged (`rucket.store.blobs.hidden_fragments`).
     """
     copy = devices.open_on_other_device(blob_id, holder)
     if copy is None:

@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
     from rucket.ports.disk import Disk
     from rucket.runtime.asyncio_tasks import AsyncioTasks
+    from rucket.store.blobs.hidden_fragments import IsCounted
     from rucket.store.blobs.rescue import BlobsByPrefix
     from rucket.store.sync_strategy import SyncStrategy
 
@@ -399,6 +400,7 @@ class DeviceDrainer:
         keeps_files: Callable[[], bool] = lambda: False,
         *,
         is_one_machine: bool = False,
+        is_counted: IsCounted = lambda _file_id, _header: False,
     ) -> None:
         self._advice = (
             "keep the disk attached, because the machine still uses it"
@@ -415,8 +417,11 @@ class DeviceDrainer:
             observer,
             referenced_blobs,
             keeps_files,
+            is_counted,
         )
-        self._rescue = DeviceRescue(number, source, devices.blobs, referenced_blobs, observer)
+        self._rescue = DeviceRescue(
+            number, source, devices.blobs, referenced_blobs, observer, is_counted
+        )
         self._flags = devices.flags
         self._directory = directory
         self._device = device

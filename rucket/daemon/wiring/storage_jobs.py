@@ -287,6 +287,14 @@ def _build_drain(
 ) -> Job:
     """Builds the job that drains devices and copies old devices."""
     index, metrics = ports.resources.open_index(), DrainMetrics()
+
+    def is_counted(file_id: BlobId, header: bytes) -> bool:
+        if ports.cluster is None:
+            return False
+        from rucket.cluster.blobs import census
+
+        return census.is_counted(ports.devices.blobs, ports.cluster.members, file_id, header)
+
     drains = [
         DeviceDrainer(
             ports.devices,
@@ -296,6 +304,7 @@ def _build_drain(
             metrics.for_device(device.number),
             ports.is_converting,
             is_one_machine=settings.is_one_machine,
+            is_counted=is_counted,
         )
         for device in ports.devices.draining
     ]

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
@@ -38,7 +38,7 @@ from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.failover_readers import IDENTIFYING_BYTES
+from rucket.store.blobs.hidden_fragments import WAITING_REASON, DrainAction, IsCounted, drain_action
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_walk import read_record_header
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
-    from rucket.ports.blobs import BlobReader
     from rucket.ports.disk import File
     from rucket.store.blobs.blob_ids import PackedOrigin
     from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -102,15 +101,23 @@ def copy_blob(
         raise
 
 
-def verify_and_close(reader: BlobReader) -> Generator[int, None, bool]:
-    """Reads a whole file, and returns whether it is intact. Yields the size of each read."""
+def has_intact_copy(
+    node_blobs: NodeBlobs, source_device: int, blob_id: BlobId
+) -> Generator[int, None, bool]:
+    """Returns whether a device that stays in use has an intact file with this ID.
+
+    The file is read in full, because a crash may have left it incomplete.
+    """
+    copy = node_blobs.open_on_remaining_device(blob_id, source_device)
+    if copy is None:
+        return False
     try:
-        for offset in range(0, reader.size_bytes, CHUNK_SIZE_BYTES):
-            yield len(reader.read(offset, min(CHUNK_SIZE_BYTES, reader.size_bytes - offset)))
+        for offset in range(0, copy.size_bytes, CHUNK_SIZE_BYTES):
+            yield len(copy.read(offset, min(CHUNK_SIZE_BYTES, copy.size_bytes - offset)))
     except (CorruptionError, DeviceError):
         return False
     finally:
-        reader.close()
+        copy.close()
     return True
 
 
@@ -137,7 +144,9 @@ class DeviceDrain:
         observer: DeviceDrainMetrics,
         referenced_by_prefix: Callable[[bytes], Iterator[bytes]] = lambda _: iter(()),
         keeps_files: Callable[[], bool] = lambda: False,
+        is_counted: IsCounted = lambda _file_id, _header: False,
     ) -> None:
+        self._is_counted = is_counted
         self._keeps_files = keeps_files
         self.is_empty = False
         self.stuck_count = 0
@@ -242,13 +251,18 @@ class DeviceDrain:
             self._skip(f"blob {blob_id.hex()}", str(error))
             return
         try:
-            if not (yield from self._is_superseded(blob_id, reader)):
+            action = drain_action(self._node_blobs, self._number, blob_id, self._is_counted)
+            if action is DrainAction.WAIT:
+                self._skip(f"blob {blob_id.hex()}", WAITING_REASON)
+                return
+            if action is DrainAction.COPY:
                 yield from copy_blob(
                     self._node_blobs, self._number, blob_id, reader.size_bytes, reader.read
                 )
         except CorruptionError as error:
-            self._skip(f"blob {blob_id.hex()}", str(error))
-            return
+            if not (yield from self._is_replaced(blob_id)):
+                self._skip(f"blob {blob_id.hex()}", str(error))
+                return
         except NoFreeDiskError:
             return  # The node has one disk fewer now, so the cluster re-encodes or moves the blob.
         finally:
@@ -264,21 +278,16 @@ class DeviceDrain:
         if is_moved:
             self._observer.moved(reader.size_bytes)
 
-    def _is_superseded(self, file_id: BlobId, reader: BlobReader) -> Generator[int, None, bool]:
-        """Returns whether a remaining device fills this file's slot with another, intact fragment.
+    def _is_replaced(self, file_id: BlobId) -> Generator[int, None, bool]:
+        """Returns whether an intact fragment hides a file whose header is damaged.
 
-        Other nodes rely on the fragment that a census finds, so a copy must not replace it.
+        No census counts such a file, and the scrubber would never quarantine it.
         """
         if coding_of(file_id) is None:
             return False
-        head = self._node_blobs.head_of(file_id, IDENTIFYING_BYTES)
-        if head is None:
+        if self._number in self._node_blobs.headers_by_device(file_id, 1):
             return False
-        with suppress(CorruptionError):  # No census counts a file with a damaged header.
-            if head.data == reader.read(0, min(IDENTIFYING_BYTES, reader.size_bytes)):
-                return False
-        other = self._node_blobs.open_on_remaining_device(file_id, self._number)
-        return other is not None and (yield from verify_and_close(other))
+        return (yield from has_intact_copy(self._node_blobs, self._number, file_id))
 
     def _move_segment(self, segment_id: bytes) -> Iterator[int]:
         yield _OPEN_COST_BYTES

@@ -506,9 +506,9 @@ class NodeBlobs(Blobs):
         for file_id in slot_ids(blob_id) if slot_of(blob_id) is None else [blob_id]:
             self._delete_file(file_id, self._table.devices)
 
-    def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
-        """See `ReplicaStore.delete_fragment`."""
-        matches: dict[int, bool] = {}
+    def headers_by_device(self, file_id: BlobId, size_bytes: int) -> dict[int, bytes]:
+        """Returns the first bytes of each readable file with this ID."""
+        headers = {}
         for number, device in self._table.devices.items():
             is_lost = self._table.flags.has(number, DeviceFlag.LOST)
             if is_lost or self._table.is_unresponsive(number):
@@ -517,11 +517,16 @@ class NodeBlobs(Blobs):
                 contextlib.suppress(FileNotFoundError, OperatingError),
                 contextlib.closing(device.blobs.open(file_id)) as reader,
             ):
-                matches[number] = reader.read(0, len(header)) == header
-        matching = [number for number, is_match in matches.items() if is_match]
+                headers[number] = reader.read(0, min(size_bytes, reader.size_bytes))
+        return headers
+
+    def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
+        """See `ReplicaStore.delete_fragment`."""
+        headers = self.headers_by_device(file_id, len(header))
+        matching = [number for number, each in headers.items() if each == header]
         self._delete_file(file_id, matching)
         # Nothing is ever deleted from an old device, so its files must not block the slot.
-        remaining = matches.keys() - matching
+        remaining = headers.keys() - matching
         return bool(matching) and all(self._table.devices[each].is_old for each in remaining)
 
     def _delete_file(self, blob_id: BlobId, numbers: Iterable[int]) -> None:

@@ -27,11 +27,12 @@ from rucket.model.errors import CorruptionError, DeviceError, FilePermissionErro
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
-from rucket.store.blobs.draining import copy_blob, verify_and_close
+from rucket.store.blobs.draining import copy_blob, has_intact_copy
+from rucket.store.blobs.hidden_fragments import WAITING_REASON, DrainAction, IsCounted, drain_action
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator
+    from collections.abc import Callable, Iterator
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
     from rucket.ports.blobs import BlobReader
@@ -69,7 +70,10 @@ class DeviceRescue:
         node_blobs: NodeBlobs,
         referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
+        is_counted: IsCounted = lambda _file_id, _header: False,
     ) -> None:
+        self._is_counted = is_counted
+        self._deferred: set[BlobId] = set()
         self.is_complete = False
         self.stuck_count = 0
         self._number = number
@@ -164,13 +168,18 @@ class DeviceRescue:
 
     def _review(self, blob_id: BlobId) -> Iterator[int]:
         yield _LOOKUP_COST_BYTES
-        if not self._is_referenced(blob_id) or (yield from self._has_intact_copy(blob_id)):
-            del self._skipped[blob_id]
+        if blob_id in self._deferred:
+            self._skipped.pop(blob_id, None)
+            yield from self._rescue(blob_id)
+        elif not self._is_referenced(blob_id) or (
+            yield from has_intact_copy(self._node_blobs, self._number, blob_id)
+        ):
+            self._skipped.pop(blob_id, None)
 
     def _is_referenced(self, blob_id: BlobId) -> bool:
         return any(True for _ in self._referenced_blobs(blob_of(blob_id)))
 
-    def _log_failure(self, description: str, error: Exception) -> None:
+    def _log_failure(self, description: str, error: Exception | str) -> None:
         _logger.error(
             "failed device %d: cannot copy %s to other devices: %s",
             self._number,
@@ -178,14 +187,21 @@ class DeviceRescue:
             error,
         )
 
-    def _skip_blob(self, blob_id: BlobId, error: Exception) -> None:
+    def _skip_blob(self, blob_id: BlobId, error: Exception | str) -> None:
         if self._is_referenced(blob_id):  # Otherwise, the blob was deleted in the meantime.
             self._skipped[blob_id] = None
             self._log_failure(f"blob {blob_id.hex()}", error)
 
     def _rescue(self, blob_id: BlobId) -> Iterator[int]:
         yield _CHECK_COST_BYTES
-        if (yield from self._has_intact_copy(blob_id)):
+        action = drain_action(self._node_blobs, self._number, blob_id, self._is_counted)
+        if action is DrainAction.WAIT:
+            self._deferred.add(blob_id)
+            self._skip_blob(blob_id, WAITING_REASON)
+            return
+        if action is DrainAction.DISCARD or (
+            yield from has_intact_copy(self._node_blobs, self._number, blob_id)
+        ):
             return
         try:
             reader = self._source.open(blob_id)
@@ -206,14 +222,6 @@ class DeviceRescue:
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._node_blobs, self._number, blob_id)
-
-    def _has_intact_copy(self, blob_id: BlobId) -> Generator[int, None, bool]:
-        """Returns whether a device that stays in use has an intact copy of the blob.
-
-        The copy is read in full, because a crash may have left it incomplete.
-        """
-        copy = self._node_blobs.open_on_remaining_device(blob_id, self._number)
-        return copy is not None and (yield from verify_and_close(copy))
 
 
 def _source_reader(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:

@@ -6,10 +6,11 @@ import pytest
 
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import CorruptionError
-from rucket.model.identifiers.slot_ids import slot_ids
+from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.rescue import DeviceRescue
 from tests.unit.store.blobs.replica_node import ReplicaNode
 
 SIZE_BYTES = 400_000
@@ -47,11 +48,14 @@ def damage_first_device(node, offset):
         file.write(b"damage")
 
 
-def drain(node):
-    job = DeviceDrain(1, node.devices[1], node.blobs, lambda _: iter(()), _IgnoredProgress())
+def drain(node, number=1, *, is_counted=True):
+    source, progress = node.devices[number], _IgnoredProgress()
+    job = DeviceDrain(
+        number, source, node.blobs, lambda _: iter(()), progress, is_counted=lambda *_: is_counted
+    )
     for _ in range(10):
         job.step()
-    assert job.is_empty
+    return job.is_empty
 
 
 @pytest.mark.parametrize("method", ["read", "read_cached"])
@@ -87,18 +91,48 @@ def test_a_reader_continues_in_a_copy_of_the_same_fragment(node, file_id, damage
 def test_a_drain_keeps_the_fragment_that_the_cluster_counts(node, file_id):
     store(node, file_id, REBUILT, STALE)
 
-    drain(node)
+    assert drain(node)
 
     assert node.read(file_id) == REBUILT
 
 
-def test_a_drain_replaces_a_different_fragment_that_is_damaged(node, file_id):
-    store(node, file_id, REBUILT, STALE)
-    damage_first_device(node, 300_000)
+def test_a_drain_keeps_a_unique_fragment_until_the_duplicate_is_gone(node, file_id):
+    store(node, file_id, STALE, REBUILT)
 
-    drain(node)
+    assert not drain(node, is_counted=False)
+    assert len(node.files()) == 2
+    node.blobs.delete_fragment(file_id, STALE[:80])
+    assert drain(node, is_counted=False)
+    assert node.read(file_id) == REBUILT
 
-    assert node.read(file_id) == STALE
+
+def test_a_rescue_copies_a_unique_fragment_once_the_duplicate_is_gone(node, file_id):
+    store(node, file_id, STALE, REBUILT)
+
+    def referenced(prefix):
+        return iter([blob_of(file_id)] if blob_of(file_id).startswith(prefix) else [])
+
+    job = DeviceRescue(1, node.devices[1], node.blobs, referenced, _IgnoredProgress())
+    for _ in range(10):
+        job.step()
+    assert (job.is_complete, job.stuck_count) == (False, 1)
+
+    node.blobs.delete_fragment(file_id, STALE[:80])
+    for _ in range(10):
+        job.step()
+    assert job.is_complete
+    assert node.blobs.headers_by_device(file_id, 1) == {0: b"r", 1: b"r"}
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+def test_two_draining_devices_keep_the_counted_fragment(tmp_path, file_id, order):
+    with closing(ReplicaNode(tmp_path, {0: 1, 1: 1, 2: 1}, draining=[1, 2])) as node:
+        node.devices[1].store_replicas([(file_id, REBUILT)])
+        node.devices[2].store_replicas([(file_id, STALE)])
+        counted = node.read(file_id)
+
+        assert all(drain(node, number) for number in order)
+        assert node.read(file_id) == counted
 
 
 def test_the_deletion_of_one_fragment_keeps_a_different_fragment(node, file_id):
@@ -121,7 +155,7 @@ def test_a_drain_removes_a_superseded_fragment_with_a_damaged_header(node, file_
         file.seek(5000)
         file.write(b"damage")
 
-    drain(node)
+    assert drain(node)
 
     assert node.read(file_id) == REBUILT
 

@@ -1,0 +1,51 @@
+"""Decides whether a fragment may leave a device while its slot also holds a different fragment.
+
+A census counts one file of each slot, and the slot's other fragments are *hidden*
+(`rucket.store.blobs.failover_readers`). Only one fragment of the slot survives a drain. The start
+of a drain reorders the devices, so a hidden fragment may be the only one with its number. The drain
+then waits until repair has removed the slot's duplicate or has rebuilt that number elsewhere.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.names import BlobId
+from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.failover_readers import IDENTIFYING_BYTES
+
+if TYPE_CHECKING:
+    from rucket.store.blobs.node_blobs import NodeBlobs
+
+IsCounted = Callable[[BlobId, bytes], bool]
+"""Given a file's ID and first bytes, returns whether a census finds that fragment in any slot."""
+
+WAITING_REASON: Final = (
+    "this node has two different fragments of the blob, and both are needed until repair has run"
+)
+
+
+class DrainAction(Enum):
+    """What a drain does with a file."""
+
+    COPY = auto()
+    DISCARD = auto()
+    WAIT = auto()
+
+
+def drain_action(
+    node_blobs: NodeBlobs, source_device: int, file_id: BlobId, is_counted: IsCounted
+) -> DrainAction:
+    """Returns what to do with a file on a draining device. This call blocks."""
+    if coding_of(file_id) is None:
+        return DrainAction.COPY
+    headers = node_blobs.headers_by_device(file_id, IDENTIFYING_BYTES)
+    if len(set(headers.values())) <= 1:
+        return DrainAction.COPY
+    head = node_blobs.head_of(file_id, IDENTIFYING_BYTES)
+    kept = headers.get(source_device) if head is None else head.data
+    if not all(is_counted(file_id, each) for each in headers.values() if each != kept):
+        return DrainAction.WAIT
+    return DrainAction.COPY if headers.get(source_device, kept) == kept else DrainAction.DISCARD

@@ -32,13 +32,10 @@ _IDENTITIES = (_IDENTITY, _DEVICE_IDENTITY, _MACHINE_IDENTITY, _MARKER)
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 _CLAIMS = layout.Layout(rf"{re.escape(CLAIM)}(?:\.new)?")
 _STORE_LAYOUTS = (layout.DATA_DIRECTORY, layout.DEVICE, layout.MACHINE_DISK)
-# A server whose data directory is removed writes these files again in its last seconds.
-_STATUS_FILES = (
-    "reserve",
-    *("run/jobs", "run/repair", "run/absent", "run/peers", "run/peer-space"),
-    *("run/devices/*.failed", "run/devices/*.lost", "run/devices/registry.lock"),
-    *("run/leases/gateway-*", "run/metrics/status.json", "run/metrics/monitor.json"),
-    *("state/clock.json", "state/deletions.json", "state/members.json", "state/scrub.json"),
+# A server whose data directory is removed writes these entries again in its last seconds.
+_STATUS = layout.Layout(
+    r"reserve(?:\.new)?",
+    {name: layout.DATA_DIRECTORY.directories[name] for name in ("run", "state")},
 )
 
 
@@ -132,8 +129,10 @@ def linked_entries(directory: Path) -> list[Path]:
 def unrelated_file(data_dir: Path) -> Path | None:
     """Return a file below a new data directory that no Rucket server has written, if any."""
     for file in _files_outside_stores(data_dir):
-        name = file.relative_to(data_dir).as_posix().removesuffix(".new")
-        if not any(fnmatchcase(name, pattern) for pattern in _STATUS_FILES):
+        inner = _STATUS
+        for name in file.parent.relative_to(data_dir).parts:
+            inner = inner.subdirectory(name) or layout.Layout()
+        if not inner.has_file(file.name):
             return file
     return None
 

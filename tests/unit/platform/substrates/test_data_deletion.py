@@ -213,7 +213,7 @@ def test_another_disk_in_place_of_the_data_directory_is_not_erased(tmp_path, cap
 
 
 def test_status_files_below_an_unmounted_disk_are_not_reported_as_data(tmp_path, caplog):
-    create(tmp_path / "disk", ["run/jobs", "state/clock.json"])
+    create(tmp_path / "disk", ["run/jobs", "state/clock.json", "state/history/7d.v1"])
 
     NodeFiles(tmp_path).clean_up(tmp_path / "disk", delete_data=True)
 

@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime
@@ -116,8 +116,7 @@ class Soak:
             for each in work:
                 each.result()
             log("The load has ended. Waiting for the background work, and checking all objects.")
-            poll(lambda: not self._unfinished_work(), timeout_s=_DRAIN_TIMEOUT_S, pause_s_max=2.0)
-            record.unfinished = self._unfinished_work()
+            record.unfinished = wait_for_work(self._unfinished_work)
             self._check_listings(record, set().union(*threads.map(Client.read_all, clients)))
         for client in clients:
             record.checked_key_count += len(client.names)
@@ -281,3 +280,18 @@ def soak_cluster(
             connection = Connection(node.url, node.region, node.access_key, node.secret_key)
             nodes.append(stack.enter_context(closing(s3_client(connection, attempt_count_max=0))))
         yield Soak(cluster, nodes, disks, groups, cores)
+
+
+def wait_for_work(read: Callable[[], list[str]], timeout_s: float = _DRAIN_TIMEOUT_S) -> list[str]:
+    """Return the work that remains at the timeout, or nothing after two empty readings in a row.
+
+    Gauges lag behind, so the garbage of the last expiration can follow an empty reading.
+    """
+    unfinished: list[str] = []
+
+    def is_finished() -> bool:
+        unfinished[:] = read() or read()
+        return not unfinished
+
+    poll(is_finished, timeout_s=timeout_s, pause_s_max=2.0)
+    return unfinished

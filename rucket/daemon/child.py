@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, TypeAlias
 import uvloop
 
 from rucket.config.settings import Settings
+from rucket.daemon.cycle_collection import collect_cycles
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_code_of
 from rucket.daemon.idle_memory import IdleMemory
 from rucket.daemon.process_control import name_process
@@ -109,6 +110,7 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
     ACTIVITY.join(process_name())
     with contextlib.ExitStack() as stack:
+        stack.callback(loop.create_task(collect_cycles()).cancel)
         if spec.settings.is_one_machine:
             stack.callback(loop.create_task(IdleMemory().run()).cancel)
         await main(

@@ -5,10 +5,13 @@ Each claim comes from the production check, and is compared with the simulated d
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
+from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.ports.jobs import JobName
+from tests.simulation.cluster.cluster import NoAnswerError
 from tests.simulation.cluster.safety import needed_to_read
 from tests.simulation.cluster.situations import Situation
 from tests.simulator.errors import SimulationError
@@ -96,7 +99,18 @@ async def drain_device(cluster: Cluster, node: Node, path: str) -> None:
 
     node.on_job_step.append(on_step)
     node.start_drain(path)
-    await cluster.until(
+    wait = partial(
+        cluster.until,
         lambda: node.is_retired or on_step not in node.on_job_step,
         f"end of the drain of {path} on node {node.name}",
     )
+    try:
+        await wait()
+    except NoAnswerError:
+        # A failed upload's fragment for which no other disk is free stays until it is collected.
+        copies = cluster.checker.inventories[node.name].copies
+        left = [each for each in copies if any(it.startswith(f"{path}/") for it in copies[each])]
+        if not left or any(it in cluster.checker.live or slot_count_of(it) == 1 for it in left):
+            raise
+        cluster.age_orphans()
+        await wait()

@@ -455,7 +455,8 @@ class Cluster:
             wait_timeout_s,
         )
 
-    def _age_orphans(self) -> None:
+    def age_orphans(self) -> None:
+        """Advances all clocks until the existing orphans are old enough to be collected."""
         for node in self.present.values():
             node.machine.clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
         self._client_clock.leap(_ORPHANS_ARE_OLD_AFTER_MS)
@@ -469,11 +470,11 @@ class Cluster:
             NotWidenedError,
             wait_timeout_s,
         )
-        self._age_orphans()
+        self.age_orphans()
         with suppress(LeftOverError):
             await self.until_solved(left_over, LeftOverError, wait_timeout_s / 4)
         if left_over():  # A replica of a failed write may have arrived after the leap.
-            self._age_orphans()
+            self.age_orphans()
             await self.until_solved(left_over, LeftOverError, wait_timeout_s)
         await self.until_repaired(wait_timeout_s)
         await self.read_all()

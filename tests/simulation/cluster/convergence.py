@@ -67,18 +67,18 @@ def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
     usable = [name for name in members if name in running]
     for blob_id in sorted(checker.live):
         coding = coding_of(blob_id)
+        holders = [name for name in holders_of(placement, blob_id) if name in usable]
         wanted = min(copy_count, len(usable))
         if coding is not None and len(usable) == len(members):
             wanted = sum(coding)
+        elif coding is not None and _keeps_layout(checker, blob_id, len(usable)):
+            wanted = max(coding[0], len(holders))
         elif coding is not None:
             tolerable = coding[0] + min(_SPARE_COUNT_MIN, copy_count - 1)
-            if _keeps_layout(checker, blob_id, len(usable)):
-                tolerable = coding[0]
             slot_count = sum(
                 min(checker.nodes[name].disk_count, slot_count_of(blob_id)) for name in usable
             )
             wanted = max(tolerable, min(sum(coding), slot_count))
-        holders = [name for name in holders_of(placement, blob_id) if name in usable]
         count = checker.count_on(blob_id, holders)
         if count < wanted or not checker.numbers(blob_id).keys() >= set(holders):
             return (

@@ -49,6 +49,11 @@ def test_the_removal_of_a_duplicate_keeps_another_fragment_on_a_returned_disk():
     run_seed(600060044)
 
 
+@pytest.mark.slow
+def test_a_dead_node_keeps_its_slots_in_a_cluster_of_three_nodes():
+    run_seed(600060112)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """A failure can therefore be replayed."""
     assert run_seed(1) == run_seed(1)

@@ -104,7 +104,7 @@ def _restored(cluster, backup):
     data, observers = server.data, (server.data.on_append, server.data.file.on_commit)
     data.on_append = data.file.on_commit = lambda *_: None
     data.restore(backup)
-    cluster._age_orphans()
+    cluster.age_orphans()
     yield
     data.restore(newest)
     data.on_append, data.file.on_commit = observers

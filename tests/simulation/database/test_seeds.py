@@ -32,6 +32,11 @@ def test_the_same_seed_takes_the_same_steps():
     assert run_seed(2) == run_seed(2)
 
 
+@pytest.mark.slow
+def test_a_drain_ends_once_the_fragments_of_a_failed_upload_are_collected():
+    run_seed(600060068)
+
+
 def _finding(scenario):
     with pytest.raises(RunFailedError) as failure:
         run_seed(0, scenario)

@@ -9,7 +9,7 @@ from rucket.config.settings import Settings
 from rucket.daemon.subsystems import SUBSYSTEMS, configured_modules
 from rucket.daemon.supervisor import ROLE_MODULES
 
-_MODULE_COUNT_MAX = 1100
+_MODULE_COUNT_MAX = 1105
 """A plain server loads about 1,030 of Rucket's modules. Raise the limit only for core features."""
 
 

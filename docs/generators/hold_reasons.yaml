@@ -96,6 +96,6 @@ low-space:
   scope: Refetching, repair, re-encoding or checkpoints
   action: Delete objects, add space, or mount a missing device. The job continues by itself.
 device-blocked:
-  cause: A device is lost or unreadable, or a draining device has damaged or locked data.
+  cause: A device is lost or unreadable, or a draining device has data that is damaged, locked or waiting for repair.
   scope: That device's blobs
   action: Run `rucket admin device list`, and see [Draining a device](../guides/devices.md#draining-a-device).

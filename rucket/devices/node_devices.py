@@ -456,7 +456,8 @@ class DeviceDrainer:
                 self._advice,
             )
         count = (self._rescue if is_failed else self._drain).stuck_count
-        self._hold(f"has damaged or locked blobs or segments: {count}" if count else "")
+        problem = f"has blobs or segments that are damaged, locked or waiting for repair: {count}"
+        self._hold(problem if count else "")
         return size_bytes
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.slots import node_of, slot_name
 from rucket.model.errors import CorruptionError, DeviceError
-from rucket.model.identifiers.slot_ids import blob_of, slot_ids
+from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import coding_of
 
@@ -135,12 +135,6 @@ def take_census(
         for start in range(0, len(requested), BLOBS_PER_CENSUS):
             _send_request(peer, requested[start : start + BLOBS_PER_CENSUS])
     return found
-
-
-def is_counted(local: ReplicaStore, members: Members, file_id: BlobId, header: bytes) -> bool:
-    """Returns whether a census finds the fragment that starts with `header` in any slot."""
-    (census,) = take_census(local, members, [blob_of(file_id)])
-    return fragment_number_of(file_id, BlobHead(0, header)) in census.fragment_numbers.values()
 
 
 def stored_fragment_number(local: ReplicaStore, blob_id: BlobId) -> int | None:

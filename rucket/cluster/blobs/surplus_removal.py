@@ -13,13 +13,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.census import fragment_number_of
+from rucket.cluster.blobs.census import fragment_number_of, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.erasure import HEADER_SIZE_BYTES
 from rucket.cluster.members import slots_of
 from rucket.cluster.slots import file_in, slot_name
 from rucket.model.identifiers.slot_ids import blob_of
+from rucket.ports.replicas import BlobHead
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -41,6 +42,16 @@ CENSUS_AGE_S_MAX: Final = 15.0
 """How long the responses of a blob's holders remain valid. A process that was paused for longer
 asks the holders again before it deletes anything.
 """
+
+
+def is_counted(
+    local: ReplicaStore, members: Members, clock: Clock, file_id: BlobId, header: bytes
+) -> bool:
+    """Returns whether a recent census finds the fragment that starts with `header` in any slot."""
+    started_s = clock.monotonic_s()
+    (census,) = take_census(local, members, [blob_of(file_id)])
+    is_found = fragment_number_of(file_id, BlobHead(0, header)) in census.fragment_numbers.values()
+    return is_found and clock.monotonic_s() - started_s <= CENSUS_AGE_S_MAX
 
 
 @dataclass(frozen=True, slots=True)

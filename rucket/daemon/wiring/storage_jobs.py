@@ -291,9 +291,11 @@ def _build_drain(
     def is_counted(file_id: BlobId, header: bytes) -> bool:
         if ports.cluster is None:
             return False
-        from rucket.cluster.blobs import census
+        from rucket.cluster.blobs import surplus_removal
 
-        return census.is_counted(ports.devices.blobs, ports.cluster.members, file_id, header)
+        return surplus_removal.is_counted(
+            ports.devices.blobs, ports.cluster.members, ports.context.clock, file_id, header
+        )
 
     drains = [
         DeviceDrainer(

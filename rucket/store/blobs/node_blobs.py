@@ -507,22 +507,38 @@ class NodeBlobs(Blobs):
             self._delete_file(file_id, self._table.devices)
 
     def headers_by_device(self, file_id: BlobId, size_bytes: int) -> dict[int, bytes]:
-        """Returns the first bytes of each readable file with this ID."""
+        """Returns the first bytes of each readable file with this ID.
+
+        Raises:
+            DeviceError: A device may have an intact file that cannot be read at the moment.
+        """
+        return self._read_headers(file_id, size_bytes, skips_hung=False)
+
+    def _read_headers(
+        self, file_id: BlobId, size_bytes: int, *, skips_hung: bool
+    ) -> dict[int, bytes]:
         headers = {}
         for number, device in self._table.devices.items():
-            is_lost = self._table.flags.has(number, DeviceFlag.LOST)
-            if is_lost or self._table.is_unresponsive(number):
+            if self._table.flags.has(number, DeviceFlag.LOST):
                 continue
-            with (
-                contextlib.suppress(FileNotFoundError, OperatingError),
-                contextlib.closing(device.blobs.open(file_id)) as reader,
-            ):
-                headers[number] = reader.read(0, min(size_bytes, reader.size_bytes))
+            if self._table.is_unresponsive(number):
+                if skips_hung:
+                    continue
+                raise DeviceHungError(
+                    f"cannot compare the fragments of {file_id.hex()}, because device {number} "
+                    f"({device.path}) does not respond. Check that disk"
+                )
+            try:
+                with contextlib.closing(device.blobs.open(file_id)) as reader:
+                    headers[number] = reader.read(0, min(size_bytes, reader.size_bytes))
+            except (FileNotFoundError, OperatingError) as error:
+                if isinstance(error, DeviceError) and error.is_inconclusive:
+                    raise
         return headers
 
     def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
         """See `ReplicaStore.delete_fragment`."""
-        headers = self.headers_by_device(file_id, len(header))
+        headers = self._read_headers(file_id, len(header), skips_hung=True)
         matching = [number for number, each in headers.items() if each == header]
         self._delete_file(file_id, matching)
         # Nothing is ever deleted from an old device, so its files must not block the slot.

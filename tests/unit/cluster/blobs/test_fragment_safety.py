@@ -11,7 +11,13 @@ import pytest
 from rucket.cluster.blobs.census import Census, stored_fragment_number, take_census
 from rucket.cluster.blobs.fragment_plan import fragments_to_build
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
-from rucket.cluster.blobs.surplus_removal import CENSUS_AGE_S_MAX, SETTLED_S, SurplusRemoval
+from rucket.cluster.blobs.surplus_removal import (
+    CENSUS_AGE_S_MAX,
+    SETTLED_S,
+    SurplusRemoval,
+    is_counted,
+)
+from rucket.cluster.erasure import HEADER_SIZE_BYTES
 from rucket.cluster.placement import Policy, Rule
 from rucket.model.records import ClusterNode
 from rucket.runtime.system import SystemRandom
@@ -146,6 +152,22 @@ def test_a_surplus_fragment_stays_while_the_holders_have_a_duplicate(nodes: Node
     assert removal.remove_surplus([blob_id]) == [blob_id]
     pauses_s[0] = 0
     assert removal.remove_surplus([blob_id]) == []
+
+
+@pytest.mark.parametrize("pause_s", [0, CENSUS_AGE_S_MAX + 1])
+def test_a_drain_trusts_only_a_recent_census(nodes, pause_s):
+    blob_id, own, clock = nodes.blob_ids[0], nodes.cluster.nodes[0].own, FakeClock()
+    members = nodes.cluster.members[0]
+    heads = members.peers[-1].heads
+
+    def heads_after_pause(blob_ids):
+        clock.now_ms += round(pause_s * 1000)
+        return heads(blob_ids)
+
+    members.peers[-1].heads = heads_after_pause
+    header = own.head_of(blob_id, HEADER_SIZE_BYTES).data
+
+    assert is_counted(own, members, clock, blob_id, header) == (pause_s == 0)
 
 
 def test_a_node_of_an_earlier_release_is_asked_blob_by_blob(nodes: Nodes) -> None:

@@ -50,6 +50,7 @@ class ReplicaNode:
         classes: Mapping[int, str] | None = None,
     ) -> None:
         self.root = root
+        self.hung: set[int] = set()
         self.devices: dict[int, DeviceBlobs] = {}
         described = []
         for number, capacity in (capacities or {0: 1}).items():
@@ -76,6 +77,7 @@ class ReplicaNode:
             SystemClock(),
             has_relocated_blobs=bool(draining),
             has_replicas=True,
+            stalled_s=lambda number: 3600.0 * (number in self.hung),
             cluster_version=lambda: version,
         )
 

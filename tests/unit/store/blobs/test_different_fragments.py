@@ -1,11 +1,11 @@
 """A disk that returns after a repair leaves two different fragments under one file ID."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
-from rucket.model.errors import CorruptionError
+from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
@@ -104,6 +104,36 @@ def test_a_drain_keeps_a_unique_fragment_until_the_duplicate_is_gone(node, file_
     node.blobs.delete_fragment(file_id, STALE[:80])
     assert drain(node, is_counted=False)
     assert node.read(file_id) == REBUILT
+
+
+@pytest.mark.parametrize("fault", ["hung", "forbidden"])
+@pytest.mark.parametrize("number", [0, 1])
+def test_a_drain_deletes_no_fragment_that_it_could_not_compare(
+    node, file_id, monkeypatch, fault, number
+):
+    store(node, file_id, REBUILT, STALE)
+
+    def refuse(_file_id):
+        raise FilePermissionError("The file belongs to another user.")
+
+    if fault == "hung":
+        node.hung.add(number)
+    else:
+        monkeypatch.setattr(node.devices[number], "open", refuse)
+    with suppress(DeviceError):
+        drain(node, is_counted=False)
+    node.hung.clear()
+    monkeypatch.undo()
+
+    assert node.blobs.headers_by_device(file_id, 1) == {0: b"r", 1: b"s"}
+    assert drain(node)
+
+
+def test_a_hung_disk_does_not_block_the_deletion_of_a_duplicate(node, file_id):
+    store(node, file_id, REBUILT)
+    node.hung.add(1)
+
+    assert node.blobs.delete_fragment(file_id, REBUILT[:80])
 
 
 def test_a_rescue_copies_a_unique_fragment_once_the_duplicate_is_gone(node, file_id):

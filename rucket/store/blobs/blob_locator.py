@@ -191,6 +191,10 @@ class BlobLocator:
         """See `SlotDevices.disk_of`."""
         return self._table.devices[number].disk
 
+    def is_draining(self, number: int) -> bool:
+        """See `SlotDevices.is_draining`."""
+        return self._table.devices[number].is_draining
+
     def has_file(self, number: int, file_id: BlobId) -> bool:
         """See `SlotDevices.has_file`."""
         if self._table.is_unresponsive(number) or not self._holds(number, file_id):

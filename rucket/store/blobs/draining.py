@@ -38,7 +38,13 @@ from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.hidden_fragments import WAITING_REASON, DrainAction, IsCounted, drain_action
+from rucket.store.blobs.hidden_fragments import (
+    WAITING_REASON,
+    DrainAction,
+    IsCounted,
+    drain_action,
+    may_link_copy,
+)
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_walk import read_record_header
@@ -77,12 +83,15 @@ def copy_blob(
     blob_id: BlobId,
     size_bytes: int,
     read: Callable[[int, int], bytes],
-) -> Iterator[int]:
+    is_counted: IsCounted = lambda _file_id, _header: False,
+) -> Generator[int, None, bool]:
     """Copies a blob from its current device to another device.
 
     Yields the number of bytes read and written after each step.
 
-    The copy is complete and durable when the iterator ends.
+    Returns:
+        True if the copy is complete and durable. False if the copy was discarded, because the
+        fragments of its slot changed in the meantime.
 
     Raises:
         CorruptionError: The source is corrupt. No new copy is created.
@@ -93,12 +102,16 @@ def copy_blob(
             chunk = read(offset, min(CHUNK_SIZE_BYTES, size_bytes - offset))
             writer.write(chunk)
             yield 2 * len(chunk)
+        if not may_link_copy(node_blobs, source_device, blob_id, is_counted):
+            writer.abort()
+            return False
         # A crash may have left an incomplete copy.
         removal.remove_device_copies(node_blobs, source_device, blob_id)
         writer.finish()
     except BaseException:
         writer.abort()
         raise
+    return True
 
 
 def has_intact_copy(
@@ -255,10 +268,17 @@ class DeviceDrain:
             if action is DrainAction.WAIT:
                 self._skip(f"blob {blob_id.hex()}", WAITING_REASON)
                 return
-            if action is DrainAction.COPY:
-                yield from copy_blob(
-                    self._node_blobs, self._number, blob_id, reader.size_bytes, reader.read
+            if action is not DrainAction.DISCARD:
+                is_copied = yield from copy_blob(
+                    self._node_blobs,
+                    self._number,
+                    blob_id,
+                    reader.size_bytes,
+                    reader.read,
+                    self._is_counted,
                 )
+                if not is_copied:
+                    return  # The next pass decides again.
         except CorruptionError as error:
             if not (yield from self._is_replaced(blob_id)):
                 self._skip(f"blob {blob_id.hex()}", str(error))
@@ -267,16 +287,23 @@ class DeviceDrain:
             return  # The node has one disk fewer now, so the cluster re-encodes or moves the blob.
         finally:
             reader.close()
+        self._remove_source(source, blob_id, reader.size_bytes)
+
+    def _remove_source(
+        self, source: FileBlobs | MirroredBlobs, blob_id: BlobId, size_bytes: int
+    ) -> None:
         try:
             source.open(blob_id).close()
         except FileNotFoundError:
             # The blob was deleted during the copy, possibly before the copy was linked.
-            removal.remove_device_copies(self._node_blobs, self._number, blob_id)
+            # A fragment is left to orphan collection, because repair may have just rebuilt it.
+            if coding_of(blob_id) is None:
+                removal.remove_device_copies(self._node_blobs, self._number, blob_id)
             return
         with self._recording_write_errors():
             is_moved = removal.remove_drained_file(source, self._node_blobs, self._number, blob_id)
         if is_moved:
-            self._observer.moved(reader.size_bytes)
+            self._observer.moved(size_bytes)
 
     def _is_replaced(self, file_id: BlobId) -> Generator[int, None, bool]:
         """Returns whether an intact fragment hides a file whose header is damaged.

@@ -31,6 +31,8 @@ class DrainAction(Enum):
     """What a drain does with a file."""
 
     COPY = auto()
+    REPLACE = auto()
+    """Copy the file, although another device has a different fragment with the same ID."""
     DISCARD = auto()
     WAIT = auto()
 
@@ -48,4 +50,18 @@ def drain_action(
     kept = headers.get(source_device) if head is None else head.data
     if not all(is_counted(file_id, each) for each in headers.values() if each != kept):
         return DrainAction.WAIT
-    return DrainAction.COPY if headers.get(source_device, kept) == kept else DrainAction.DISCARD
+    return DrainAction.REPLACE if headers.get(source_device, kept) == kept else DrainAction.DISCARD
+
+
+def may_link_copy(
+    node_blobs: NodeBlobs, source_device: int, file_id: BlobId, is_counted: IsCounted
+) -> bool:
+    """Returns whether a finished copy may replace the files on other devices. This call blocks.
+
+    During the copy, repair may have replaced the source, or a disk may have returned.
+    """
+    if coding_of(file_id) is None:
+        return True
+    action = drain_action(node_blobs, source_device, file_id, is_counted)
+    is_wanted = action in (DrainAction.COPY, DrainAction.REPLACE)
+    return is_wanted and source_device in node_blobs.headers_by_device(file_id, 1)

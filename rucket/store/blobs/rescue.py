@@ -195,12 +195,14 @@ class DeviceRescue:
     def _rescue(self, blob_id: BlobId) -> Iterator[int]:
         yield _CHECK_COST_BYTES
         action = drain_action(self._node_blobs, self._number, blob_id, self._is_counted)
+        if action is not DrainAction.COPY:
+            self._deferred.add(blob_id)  # The file on another device is not a copy.
         if action is DrainAction.WAIT:
-            self._deferred.add(blob_id)
             self._skip_blob(blob_id, WAITING_REASON)
             return
         if action is DrainAction.DISCARD or (
-            yield from has_intact_copy(self._node_blobs, self._number, blob_id)
+            action is DrainAction.COPY
+            and (yield from has_intact_copy(self._node_blobs, self._number, blob_id))
         ):
             return
         try:
@@ -212,13 +214,18 @@ class DeviceRescue:
             return
         try:
             read = _source_reader(reader, blob_id)
-            yield from copy_blob(self._node_blobs, self._number, blob_id, reader.size_bytes, read)
+            is_copied = yield from copy_blob(
+                self._node_blobs, self._number, blob_id, reader.size_bytes, read, self._is_counted
+            )
         except (CorruptionError, NoFreeDiskError) as error:
             self._skip_blob(blob_id, error)
             return
         finally:
             reader.close()
-        if self._node_blobs.has_replicas or self._is_referenced(blob_id):
+        if not is_copied:
+            self._deferred.add(blob_id)
+            self._skip_blob(blob_id, "its fragments changed during the copy, so it will be retried")
+        elif self._node_blobs.has_replicas or self._is_referenced(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._node_blobs, self._number, blob_id)

@@ -31,6 +31,10 @@ class SlotDevices(Protocol):
         """Returns a key that is equal for devices that share a disk. Does not block."""
         ...
 
+    def is_draining(self, number: int) -> bool:
+        """Returns whether a device is leaving the node. Does not block."""
+        ...
+
     def has_file(self, number: int, file_id: BlobId) -> bool:
         """Returns whether a usable device has a file, whether intact or damaged."""
         ...
@@ -53,7 +57,9 @@ class SlotDisks:
         slot = slot_of(file_id) or 0
         # Placement uses the first slots, so the homes of the last slots are most often free.
         other_homes = [number for index, number in enumerate(homes) if index != slot]
-        return [*homes[slot : slot + 1], *other_devices, *reversed(other_homes)]
+        # Repair cannot delete from a read-only disk, so a leaving file must not hide another file.
+        rest = sorted((*other_devices, *reversed(other_homes)), key=self._devices.is_draining)
+        return [*homes[slot : slot + 1], *rest]
 
     def _homes(self, file_id: BlobId) -> tuple[list[int], list[int]]:
         """Returns the home of each slot, and the remaining devices."""

@@ -202,3 +202,67 @@ def test_all_processes_count_the_same_fragment_after_a_disk_returns(tmp_path, fi
         first.devices[home].store_replicas([(file_id, STALE)])
 
         assert first.blobs.head_of(file_id, 80) == second.blobs.head_of(file_id, 80)
+
+
+@pytest.fixture
+def wide_node(tmp_path):
+    with closing(ReplicaNode(tmp_path, {0: 1, 1: 1, 2: 1}, draining=[2])) as node:
+        yield node
+
+
+def start(job_type, node, file_id):
+    """Returns a job for device 2, in a cluster where only the stale fragment is a duplicate."""
+
+    def referenced(prefix):
+        return iter([blob_of(file_id)] if blob_of(file_id).startswith(prefix) else [])
+
+    def is_counted(_file_id, header):
+        return STALE.startswith(header)
+
+    return job_type(
+        2, node.devices[2], node.blobs, referenced, _IgnoredProgress(), is_counted=is_counted
+    )
+
+
+def remaining_fragments(job, node, file_id):
+    """Finishes a job, and returns the first byte of each fragment on the other devices."""
+    for _ in range(60):
+        job.step()
+    assert job.is_empty if isinstance(job, DeviceDrain) else job.is_complete
+    return [
+        each for number, each in node.blobs.headers_by_device(file_id, 1).items() if number != 2
+    ]
+
+
+@pytest.mark.parametrize("job_type", [DeviceDrain, DeviceRescue])
+@pytest.mark.parametrize("cause", ["repair", "returning-disk"])
+def test_a_fragment_that_appears_during_the_copy_is_kept(wide_node, file_id, job_type, cause):
+    wide_node.devices[2].store_replicas([(file_id, STALE * 15)])
+    job = start(job_type, wide_node, file_id)
+    job.step()
+    assert wide_node.blobs.headers_by_device(file_id, 1) == {2: b"s"}
+
+    if cause == "repair":
+        assert wide_node.blobs.delete_fragment(file_id, STALE[:80])
+    store(wide_node, file_id, REBUILT)
+
+    assert remaining_fragments(job, wide_node, file_id) == [b"r"]
+
+
+@pytest.mark.parametrize("job_type", [DeviceDrain, DeviceRescue])
+def test_a_stale_file_beside_another_slot_is_not_accepted_as_a_copy(wide_node, job_type):
+    file_id, other_id = slot_ids(new_coded_blob_id(0, 4, 2, SystemRandom(), 2))
+    other_home = wide_node.devices[wide_node.blobs.device_of(other_id)]
+    other_home.store_replicas([(other_id, b"o" * SIZE_BYTES), (file_id, STALE)])
+    wide_node.devices[2].store_replicas([(file_id, REBUILT)])
+
+    assert remaining_fragments(start(job_type, wide_node, file_id), wide_node, file_id) == [b"r"]
+
+
+def test_a_duplicate_on_a_read_only_disk_does_not_block_its_rescue(wide_node, file_id):
+    home = wide_node.blobs.device_of(file_id)
+    wide_node.devices[1 - home].store_replicas([(file_id, REBUILT)])
+    wide_node.devices[2].store_replicas([(file_id, STALE)])
+    job = start(DeviceRescue, wide_node, file_id)
+
+    assert remaining_fragments(job, wide_node, file_id) == [b"r"]

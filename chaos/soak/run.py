@@ -46,6 +46,7 @@ _SAMPLE_INTERVAL_S = 5.0
 _DOWN_S = 5.0
 _STOP_TIMEOUT_S = 120.0
 _DRAIN_TIMEOUT_S = 300.0
+_QUIET_S = 10.0
 
 
 def lengthened_s(duration_s: float, capacity_per_s: float, disks_bytes: int) -> float:
@@ -282,16 +283,21 @@ def soak_cluster(
         yield Soak(cluster, nodes, disks, groups, cores)
 
 
-def wait_for_work(read: Callable[[], list[str]], timeout_s: float = _DRAIN_TIMEOUT_S) -> list[str]:
-    """Return the work that remains at the timeout, or nothing after two empty readings in a row.
+def wait_for_work(
+    read: Callable[[], list[str]], timeout_s: float = _DRAIN_TIMEOUT_S, quiet_s: float = _QUIET_S
+) -> list[str]:
+    """Return the work that remains at the timeout, or nothing once none appears for `quiet_s`.
 
     Gauges lag behind, so the garbage of the last expiration can follow an empty reading.
     """
     unfinished: list[str] = []
 
+    def has_work() -> bool:
+        unfinished[:] = read()
+        return bool(unfinished)
+
     def is_finished() -> bool:
-        unfinished[:] = read() or read()
-        return not unfinished
+        return not (has_work() or poll(has_work, timeout_s=quiet_s, pause_s_max=2.0))
 
     poll(is_finished, timeout_s=timeout_s, pause_s_max=2.0)
     return unfinished

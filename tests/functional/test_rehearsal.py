@@ -274,6 +274,7 @@ def test_a_backup_that_cannot_be_restored_completely_fails(tmp_path, target, sav
 @pytest.mark.slow
 def test_an_endpoint_with_an_unknown_ca_is_refused(tmp_path, target):
     with _BackupEndpoint(target) as endpoint:
+        del endpoint.settings["backup"]["ca_pem"]
         assert "certificate" in _problems(rehearse(tmp_path, endpoint.settings, code=1))
     assert not endpoint.methods
 

@@ -39,7 +39,11 @@ from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_i
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.packed.relocation_map_format import EMPTY_MAP, RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
-from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
+from rucket.store.blobs.packed.segment_format import (
+    SEGMENT_HEADER_SIZE_BYTES,
+    decode_segment_header,
+    encode_record_header,
+)
 from rucket.store.blobs.packed.segment_walk import read_record_header
 from rucket.store.blobs.passes import PassRunner
 from rucket.store.blobs.read_ahead import ReadAheadFile
@@ -88,6 +92,7 @@ class _SegmentScan:
     scanned_ms: int
     size_bytes: int
     live_bytes: int
+    live_end_bytes: int
     is_summarized: bool
     has_only_live: bool
     is_skipped: bool = False
@@ -95,6 +100,15 @@ class _SegmentScan:
     @property
     def dead_bytes(self) -> int:
         return self.size_bytes - self.live_bytes
+
+    @property
+    def gain_bytes(self) -> int:
+        """The dead space that would not arise again in a copy of the live records.
+
+        A copy has no gaps, but may leave up to one blob's worth of space unused at its end.
+        """
+        gap_bytes = self.live_end_bytes - SEGMENT_HEADER_SIZE_BYTES - self.live_bytes
+        return max(gap_bytes, self.dead_bytes - BLOB_SIZE_BYTES_MAX)
 
 
 class MirrorPass(Protocol):
@@ -258,9 +272,7 @@ class Compactor:
         def is_worthwhile(segment: _SegmentScan) -> bool:
             if segment.dead_bytes >= self._dead_ratio_min * segment.size_bytes:
                 return True
-            # The copies may leave up to one blob's worth of space unused at the end of a segment.
-            gain_bytes = segment.dead_bytes - BLOB_SIZE_BYTES_MAX
-            return is_tight and gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
+            return is_tight and segment.gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
 
         found = [
             (segment.live_bytes / max(1, segment.size_bytes), segment_id)
@@ -307,6 +319,7 @@ class Compactor:
                     scanned_ms,
                     summary.file_size_bytes,
                     summary.live_bytes,
+                    summary.live_end_bytes,
                     is_summarized=True,
                     has_only_live=True,
                 )
@@ -325,6 +338,7 @@ class Compactor:
                 scanned_ms,
                 contents.size_bytes,
                 contents.live_size_bytes,
+                contents.live_end_bytes,
                 has_begun and self._summaries.finish(segment_id, file, contents.undeleted),
                 has_only_live=len(contents.live) == len(contents.undeleted),
             )

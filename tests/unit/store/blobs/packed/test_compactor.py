@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, StorageFullError
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
 from tests.unit.store.blobs.packed.packed_device import PackedDevice, close, flip, list_all, read
@@ -52,6 +53,33 @@ def test_room_of_deleted_blobs_comes_back(device: PackedDevice) -> None:
     assert _used_bytes(device) < before / 2
     device.check()
     assert device.observer.freed_bytes > device.observer.copied_bytes > 0
+
+
+class _AlmostFullDisk(OsDisk):
+    def free_bytes(self, _path):
+        return 24 * 1024 * 1024
+
+    def capacity_bytes(self, _path):
+        return 384 * 1024 * 1024
+
+
+@pytest.mark.parametrize("has_summaries", [False, True])
+def test_an_almost_full_disk_reclaims_the_gaps_in_small_segments_once(tmp_path, has_summaries):
+    device = PackedDevice(tmp_path / "packed", _AlmostFullDisk())
+    blob_ids = _fill(device, 200)
+    if has_summaries:
+        device.compact(0.99)
+    before = _used_bytes(device)
+    for blob_id in blob_ids[::4]:
+        device.delete(blob_id)
+
+    device.compact(0.99)
+    copied_bytes = device.observer.copied_bytes
+    device.compact(0.99)
+
+    assert _used_bytes(device) < 0.88 * before
+    assert device.observer.copied_bytes == copied_bytes
+    device.check()
 
 
 def test_segments_of_nobody_with_nothing_alive_are_removed(device: PackedDevice) -> None:

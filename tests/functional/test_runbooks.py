@@ -51,6 +51,7 @@ _TRUST = {
     "Statement": [{"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}],
 }
 _TIMERS = {"rucket.daemon.telemetry.monitor.INTERVAL_S": 0.5}
+_TOLERANT = 'rucket_cluster_tolerated_node_failures{kind="all"} 1'
 _BODY = os.urandom(100_000)
 
 
@@ -169,6 +170,9 @@ def test_a_lost_node_is_reported_verified_and_replaced(cluster, mode):
 @pytest.mark.slow
 def test_the_runbook_of_a_database_outage_works_during_the_outage(cluster, mode, postgres):
     server = cluster.servers["one"]
+    # The leader's first reading may count the nodes that were still starting as down.
+    wait_until(lambda: any(_TOLERANT in each.metrics() for each in cluster.servers.values()))
+    wait_until(lambda: "RedundancyExhausted" not in require(server, "admin problems -f json"))
     postgres.crash()
 
     follow_runbooks(server, mode, "RucketDatabaseUnavailable")

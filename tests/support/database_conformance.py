@@ -14,6 +14,7 @@ import pytest
 from conformance import __main__ as kit
 from rucket_platform.targets.local_cluster import NodeLocation, combined_target, local_cluster
 from rucket_platform.targets.local_server import LocalServer
+from rucket_platform.targets.product import identify
 from tests.support.database_route import add_route_options, routed
 from tests.support.postgres import Postgres
 
@@ -30,7 +31,7 @@ def database_target(route_options, *_, settings, users):
         with local_cluster(locations, {**settings, "database": database}) as cluster:
             first, *others = cluster.servers
             cluster.servers = (LocalServer(first.plan, users), *others)
-            yield combined_target(cluster.start())
+            yield identify(combined_target(cluster.start()))
 
 
 if __name__ == "__main__":

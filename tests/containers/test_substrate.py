@@ -5,7 +5,6 @@
 import gc
 import json
 import os
-import shutil
 import socket
 import stat
 import sys
@@ -27,6 +26,7 @@ from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
 from rucket_platform.wait import wait_until
+from tests.support.live_directory import remove_live_directory
 from tests.support.server import free_ports
 from tests.support.terminal import Terminal
 
@@ -279,7 +279,7 @@ def test_a_container_that_outlived_its_files_is_found_and_removed(plan, engine, 
     if lost == "record":
         files.record.unlink()
     else:
-        shutil.rmtree(node.directory)
+        remove_live_directory(node.directory)
 
     assert substrate.observe(node).pid == running.pid
     substrate.remove(

@@ -1,7 +1,6 @@
 """The shared sequence, with nodes as processes and in containers."""
 
 import os
-import shutil
 from contextlib import closing, suppress
 
 import psutil
@@ -11,6 +10,7 @@ from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.wait import wait_until
 from tests.deploy.project import CONTAINERS, IMAGE, PROCESSES, STACK
 from tests.deploy.sequence import NODES, REGION, Sequence, Substrate
+from tests.support.live_directory import remove_live_directory
 from tests.support.server import free_port_pair, free_ports
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
@@ -50,7 +50,7 @@ class LocalProcesses(Substrate):
         """The first node is one of those that bootstrapped the cluster."""
         (self._region / "credentials.json").unlink()
         (self._region / NODES[3] / "rucket.toml").unlink()
-        shutil.rmtree(self._region / NODES[0])
+        remove_live_directory(self._region / NODES[0])
         wait_until(
             lambda: NODES[0] not in self._running(),
             timeout_s=120,

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import signal
 import socket
 import stat
@@ -29,6 +28,7 @@ from rucket_platform.substrates.process_identity import identify, live_process
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
 from rucket_platform.wait import wait_until
 from tests.support.certificates import write_certificate
+from tests.support.live_directory import remove_live_directory
 from tests.support.server import free_ports
 from tests.unit.platform.substrates.stand_in_location import LOOPBACK, SERVER
 
@@ -336,7 +336,7 @@ def test_new_code_restarts_the_node_once(plan: PlanMaker) -> None:
 
 def test_removal_stops_a_node_whose_directory_is_gone(plan):
     identity = identify(LocalProcesses().ensure(plan()).pid)
-    shutil.rmtree(plan().directory)
+    remove_live_directory(plan().directory)
 
     LocalProcesses().remove(plan().directory, plan().directory / "data", delete_data=False)
 

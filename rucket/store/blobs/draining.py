@@ -2,8 +2,12 @@
 
 A blob file is moved as follows:
 
-1. Copy the file, verifying each block. Link and sync the copy.
-2. Remove the source. If the source was deleted in the meantime, remove the copy instead.
+1. Copy the file, verifying each block.
+2. For a fragment, compare the files of its slot again, and discard the copy if repair has replaced
+   the fragment (`rucket.store.blobs.hidden_fragments`).
+3. Link and sync the copy.
+4. Remove the source. If the source was deleted in the meantime, remove the copy instead. The copy
+   of a deleted fragment is left to orphan collection.
 
 A replica in a mirror is moved in the same way, and the mirror is removed once it is empty.
 

@@ -9,7 +9,7 @@ from rucket.model.errors import CorruptionError, DeviceError, FilePermissionErro
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
-from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.draining import DeviceDrain, copy_blob
 from rucket.store.blobs.rescue import DeviceRescue
 from tests.unit.store.blobs.replica_node import ReplicaNode
 
@@ -266,3 +266,17 @@ def test_a_duplicate_on_a_read_only_disk_does_not_block_its_rescue(wide_node, fi
     job = start(DeviceRescue, wide_node, file_id)
 
     assert remaining_fragments(job, wide_node, file_id) == [b"r"]
+
+
+def test_a_fragment_that_is_rebuilt_after_the_copy_is_kept(wide_node, file_id, monkeypatch):
+    wide_node.devices[2].store_replicas([(file_id, STALE)])
+
+    def copy_and_repair(*arguments):
+        assert (yield from copy_blob(*arguments))
+        assert wide_node.blobs.delete_fragment(file_id, STALE[:80])
+        store(wide_node, file_id, REBUILT)
+        return True
+
+    monkeypatch.setattr("rucket.store.blobs.draining.copy_blob", copy_and_repair)
+
+    assert remaining_fragments(start(DeviceDrain, wide_node, file_id), wide_node, file_id) == [b"r"]

@@ -347,7 +347,10 @@ class DeviceDrain:
         for record in records:
             blob_id, size_bytes = BlobId(record.header.blob_id), record.header.data_size_bytes
             read = record.blocks(file, path).read
-            yield from copy_blob(self._node_blobs, self._number, blob_id, size_bytes, read)
+            is_copied = yield from copy_blob(
+                self._node_blobs, self._number, blob_id, size_bytes, read
+            )
+            assert is_copied, "only a fragment's copy is discarded, and segments hold no fragments"
         missing = contents.describe_missing(
             segment_id,
             self._find_map(segment_id),

@@ -10,6 +10,9 @@ pass then compacts each segment that has enough dead space, without relying on i
 4. Delete the copies of records that were deleted in the meantime.
 5. Remove the segment.
 
+On a tight disk, the copies of each segment go into a new segment of exactly their size. Ordinary
+segments are small there, so their unused ends could take more space than compaction frees.
+
 A crash at any step is safe. Before the maps are written, the copies are dead space in a
 closed segment. Afterwards, the records of the old segment are dead space.
 
@@ -36,7 +39,6 @@ from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
-from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.packed.relocation_map_format import EMPTY_MAP, RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import (
@@ -47,7 +49,7 @@ from rucket.store.blobs.packed.segment_format import (
 from rucket.store.blobs.packed.segment_walk import read_record_header
 from rucket.store.blobs.passes import PassRunner
 from rucket.store.blobs.read_ahead import ReadAheadFile
-from rucket.store.space_budget import SpaceBudget
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
@@ -92,7 +94,6 @@ class _SegmentScan:
     scanned_ms: int
     size_bytes: int
     live_bytes: int
-    live_end_bytes: int
     is_summarized: bool
     has_only_live: bool
     is_skipped: bool = False
@@ -100,15 +101,6 @@ class _SegmentScan:
     @property
     def dead_bytes(self) -> int:
         return self.size_bytes - self.live_bytes
-
-    @property
-    def gain_bytes(self) -> int:
-        """The dead space that would not arise again in a copy of the live records.
-
-        A copy has no gaps, but may leave up to one blob's worth of space unused at its end.
-        """
-        gap_bytes = self.live_end_bytes - SEGMENT_HEADER_SIZE_BYTES - self.live_bytes
-        return max(gap_bytes, self.dead_bytes - BLOB_SIZE_BYTES_MAX)
 
 
 class MirrorPass(Protocol):
@@ -193,8 +185,8 @@ class Compactor:
             yield from self._scan_if_changed(segment_id, cached.get(segment_id), lost)
         yield from self._rebuild_maps(lost)
         self._update_metrics()
-        for segment_id in self._candidates():
-            yield from self._compact(segment_id)
+        if self._scans:
+            yield from self._compact_candidates()
         if self._is_summarizing:
             self._summaries.discard_others(self._scans)
         self._update_metrics()
@@ -265,14 +257,35 @@ class Compactor:
             len(sizes), sum(live for live, _ in sizes), sum(dead for _, dead in sizes)
         )
 
-    def _candidates(self) -> list[bytes]:
+    def _compact_candidates(self) -> Iterator[int]:
+        initial = self._measure_budget()
+        has_copied = False
+        for segment_id in self._candidates(is_tight=initial.is_tight):
+            live_bytes = self._scans[segment_id].live_bytes
+            if has_copied and self._must_wait_for_space(initial, live_bytes):
+                return
+            yield from self._compact(segment_id, is_tight=initial.is_tight)
+            has_copied |= live_bytes > 0 and segment_id not in self._scans
+
+    def _must_wait_for_space(self, initial: SpaceBudget, live_bytes: int) -> bool:
+        """Returns whether a copy needs the reserve, although this pass has gained no space yet.
+
+        A removed segment keeps its space until the readers in all processes have closed it.
+        """
+        budget = self._measure_budget()
+        fits = budget.allows(Purpose.METADATA, SEGMENT_HEADER_SIZE_BYTES + live_bytes)
+        return not fits and budget.free_bytes < initial.free_bytes
+
+    def _candidates(self, *, is_tight: bool) -> list[bytes]:
         """Returns the segments worth compacting, emptiest first."""
-        is_tight = bool(self._scans) and self._measure_budget().is_tight
 
         def is_worthwhile(segment: _SegmentScan) -> bool:
+            gain_bytes = segment.dead_bytes - SEGMENT_HEADER_SIZE_BYTES
+            if segment.live_bytes and gain_bytes <= 0:
+                return False
             if segment.dead_bytes >= self._dead_ratio_min * segment.size_bytes:
                 return True
-            return is_tight and segment.gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
+            return is_tight and gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
 
         found = [
             (segment.live_bytes / max(1, segment.size_bytes), segment_id)
@@ -319,7 +332,6 @@ class Compactor:
                     scanned_ms,
                     summary.file_size_bytes,
                     summary.live_bytes,
-                    summary.live_end_bytes,
                     is_summarized=True,
                     has_only_live=True,
                 )
@@ -338,7 +350,6 @@ class Compactor:
                 scanned_ms,
                 contents.size_bytes,
                 contents.live_size_bytes,
-                contents.live_end_bytes,
                 has_begun and self._summaries.finish(segment_id, file, contents.undeleted),
                 has_only_live=len(contents.live) == len(contents.undeleted),
             )
@@ -417,7 +428,7 @@ class Compactor:
                 record.location
             )
 
-    def _compact(self, segment_id: bytes) -> Iterator[int]:
+    def _compact(self, segment_id: bytes, *, is_tight: bool) -> Iterator[int]:
         path = self._directory.segment_path(segment_id)
         try:
             file = self._disk.open(path, writable=True)
@@ -444,6 +455,8 @@ class Compactor:
                 return
             copies = _RecordCopier(self._blobs, file, path)
             try:
+                if is_tight and contents.live:
+                    copies.reserve_own_segment(contents.live)
                 for record in contents.live:
                     yield copies.copy(record)
                 self._make_durable(copies)
@@ -546,6 +559,11 @@ class _RecordCopier:
         self._reservations: list[Reservation] = []
         self.copied: list[tuple[ReadableRecord, RecordLocation]] = []
 
+    def reserve_own_segment(self, records: list[ReadableRecord]) -> None:
+        """Reserves a whole segment for the records, which must then be copied in this order."""
+        sizes_bytes = [record.header.record_size_bytes for record in records]
+        self._reservations = self._blobs.writer.reserve_segment(sizes_bytes)
+
     def copy(self, record: ReadableRecord) -> int:
         """Copies a record, verifying each block. Returns the number of bytes read and written.
 
@@ -554,8 +572,9 @@ class _RecordCopier:
         """
         header = record.header
         data = record.blocks(self._file, self._path).read(0, header.data_size_bytes)
-        reservation = self._blobs.writer.reserve(header.record_size_bytes)
-        self._reservations.append(reservation)
+        if len(self._reservations) == len(self.copied):
+            self._reservations.append(self._blobs.writer.reserve(header.record_size_bytes))
+        reservation = self._reservations[len(self.copied)]
         offset = reservation.offset_bytes
         encoded = encode_record_header(header, reservation.segment_id, offset)
         reservation.write_at(0, [encoded, data])

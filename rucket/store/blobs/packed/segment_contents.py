@@ -90,12 +90,6 @@ class SegmentContents:
         """The space that the live records occupy."""
         return sum(record.header.record_size_bytes for record in self.live)
 
-    @property
-    def live_end_bytes(self) -> int:
-        """The offset at which the last live record ends, or 0 if there is none."""
-        ends = (each.location.offset_bytes + each.header.record_size_bytes for each in self.live)
-        return max(ends, default=0)
-
     def describe_missing(
         self,
         segment_id: bytes,

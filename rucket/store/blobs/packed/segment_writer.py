@@ -88,6 +88,13 @@ class OpenSegment:
         """Returns whether the segment can take a record of the given size."""
         return not self.group.has_failed and self.end + size_bytes <= self.size_bytes
 
+    def claim(self, size_bytes: int) -> int:
+        """Claims the space of a record for a new writer, and returns the record's offset."""
+        offset_bytes = self.end
+        self.end += -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
+        self.writer_count += 1
+        return offset_bytes
+
     def close_if_unused(self) -> None:
         """Closes the segment if it is retired and has no writers. Closing releases its lock."""
         if self.is_retired and not self.writer_count:
@@ -170,9 +177,7 @@ class SegmentWriter:
             segment = self._open
             if segment is None or not segment.has_free_space(size_bytes):
                 segment = self._rotate(size_bytes)
-            offset_bytes = segment.end
-            segment.end += -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
-            segment.writer_count += 1
+            offset_bytes = segment.claim(size_bytes)
             needs_spare = (
                 self._spare is None
                 and not self._is_creating_spare
@@ -183,6 +188,17 @@ class SegmentWriter:
         if needs_spare:
             self._ports.threads.start(self._create_spare, "packed-spare")
         return Reservation(self, segment, offset_bytes)
+
+    def reserve_segment(self, sizes_bytes: Sequence[int]) -> list[Reservation]:
+        """Reserves space for records of the given aligned sizes in a segment that they fill.
+
+        Raises:
+            StorageFullError, DeviceError: See `reserve`.
+        """
+        segment = self._create_segment(sum(sizes_bytes), is_exact=True)
+        reservations = [Reservation(self, segment, segment.claim(each)) for each in sizes_bytes]
+        self._retire(segment)
+        return reservations
 
     def release_reservation(self, segment: OpenSegment) -> None:
         """Records that a reservation in `segment` has been released."""
@@ -257,7 +273,7 @@ class SegmentWriter:
             else:
                 self._spare = spare
 
-    def _create_segment(self, size_bytes: int) -> OpenSegment:
+    def _create_segment(self, size_bytes: int, *, is_exact: bool = False) -> OpenSegment:
         """Creates a segment that is large enough for a record of `size_bytes`.
 
         The directory entry is durable on return. The header is synced with the first record.
@@ -266,8 +282,10 @@ class SegmentWriter:
         segment_id = generate_token(ports.random, SEGMENT_ID_SIZE_BYTES, ports.is_placed_locally)
         path = self._directory.segment_path(segment_id)
         directory = posixpath.dirname(path)
-        budget = SpaceBudget.measure(ports.disk, directory)
-        size_bytes = max(SEGMENT_HEADER_SIZE_BYTES + size_bytes, self._affordable_bytes(budget))
+        size_bytes += SEGMENT_HEADER_SIZE_BYTES
+        if not is_exact:
+            budget = SpaceBudget.measure(ports.disk, directory)
+            size_bytes = max(size_bytes, self._affordable_bytes(budget))
         file = self._ports.disk.create_unnamed(directory)
         try:
             is_locked = file.try_lock()

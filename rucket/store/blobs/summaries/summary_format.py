@@ -170,13 +170,6 @@ class Summary:
         """The space that the live records occupy."""
         return sum(compress(self._sizes, self._live_rows())) * RECORD_ALIGNMENT_BYTES
 
-    @property
-    def live_end_bytes(self) -> int:
-        """The offset at which the last live record ends, or 0 if there is none."""
-        rows = zip(reversed(self._offsets), reversed(self._sizes), strict=True)
-        ends = (offset + size for offset, size in rows if self._is_live[offset])
-        return next(ends, 0) * RECORD_ALIGNMENT_BYTES
-
     def live_records(self) -> dict[int, ListedBlob]:
         """Returns the live records, keyed and sorted by offset."""
         rows = zip(self._offsets, _ID.iter_unpack(self._ids), self._written_ms, strict=True)

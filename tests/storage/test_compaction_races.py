@@ -17,6 +17,7 @@ import pytest
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
+from rucket.store.space_budget import SpaceBudget
 from tests.simulator.errors import ProcessKilled
 from tests.simulator.process import SimulatedRandom
 from tests.simulator.threads import SimulatedThreads
@@ -227,8 +228,8 @@ class Scene:
         return deletion.operation_count, compaction.operation_count
 
 
-@pytest.fixture(params=["where it was born", "where it was moved"])
-def scene(request: pytest.FixtureRequest) -> Scene:
+@pytest.fixture(params=["where it was born", "where it was moved", "on a tight disk"])
+def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Scene:
     """With the doomed blob in a segment that is worth compacting."""
     device = _Device(blank_image((_DIRECTORY,)), "scene")
     bodies: dict[BlobId, bytes] = {}
@@ -246,6 +247,8 @@ def scene(request: pytest.FixtureRequest) -> Scene:
     del bodies[gone]
     if request.param == "where it was moved":
         device.compact(list(bodies))
+    if request.param == "on a tight disk":
+        monkeypatch.setattr(SpaceBudget, "is_tight", True)
     return Scene(device.camera.take(), bodies, min(bodies), gone)
 
 

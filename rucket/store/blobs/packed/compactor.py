@@ -270,7 +270,8 @@ class Compactor:
     def _must_wait_for_space(self, initial: SpaceBudget, live_bytes: int) -> bool:
         """Returns whether a copy needs the reserve, although this pass has gained no space yet.
 
-        A removed segment keeps its space until the readers in all processes have closed it.
+        A removed segment keeps its space until the readers in all processes have closed it. The
+        limit is below that of clients, whose writes would otherwise end every pass.
         """
         budget = self._measure_budget()
         fits = budget.allows(Purpose.METADATA, SEGMENT_HEADER_SIZE_BYTES + live_bytes)

@@ -23,6 +23,7 @@ from rucket_platform.substrates.rolling_restarts import (
     ensure_rolling,
     is_downtime_allowed,
     wait_to_stop,
+    with_time_to_join,
 )
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from rucket_platform.wait import poll
@@ -187,6 +188,8 @@ class HostNodes:
                 "release"
             )
             require_peers_ready_on_legacy_cluster(plan, peers, refusal)
+        if not found["pid"]:
+            plan = replace(plan, node=with_time_to_join(plan.node, peers))
         request: messages.ApplyRequest = {
             "owner": plan.owner(),
             "release": plan.release,

@@ -45,8 +45,9 @@ from rucket_platform.substrates.container_files import (
     chown_recursive,
 )
 from rucket_platform.substrates.node_files import NodeFiles, digest, write_private
+from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
-from rucket_platform.substrates.rolling_restarts import ensure_rolling
+from rucket_platform.substrates.rolling_restarts import ensure_rolling, with_time_to_join
 from rucket_platform.substrates.start_check import (
     CHECK_TIMEOUT_S,
     is_conclusive,
@@ -140,6 +141,8 @@ class Containers:
         container = _find(engine, plan.directory)
         if container is not None and container.status == "running":
             self.check(plan)
+        else:
+            plan = with_time_to_join(plan, LocalPeers(plan.directory))
         _remove_container(engine, plan.directory)
         self._start(engine, plan, files)
 

@@ -23,9 +23,10 @@ from rucket_platform.substrates.node_files import (
     digest,
     write_private,
 )
+from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.process_identity import live_process
-from rucket_platform.substrates.rolling_restarts import ensure_rolling
+from rucket_platform.substrates.rolling_restarts import ensure_rolling, with_time_to_join
 from rucket_platform.substrates.start_check import (
     CHECK_TIMEOUT_S,
     is_conclusive,
@@ -137,6 +138,8 @@ class LocalProcesses:
         settings, process = plan.settings, _process(files)
         if process.running() is not None:
             self.check(plan)
+        else:
+            plan = with_time_to_join(plan, LocalPeers(plan.directory))
         process.stop(timeout_s=_stop_timeout_s(files))
         write_private(files.config, render(settings))
         require_free(settings.bind, *settings.client_ports)

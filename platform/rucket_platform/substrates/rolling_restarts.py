@@ -17,6 +17,7 @@ from __future__ import annotations
 import logging
 import os
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -77,6 +78,19 @@ def ensure_rolling(
         if not has_waited or not _is_as_planned(observe()):
             restart()
     return observe()
+
+
+def with_time_to_join(plan: NodePlan, peers: Peers) -> NodePlan:
+    """Extend the start timeout of a node that is being added to a running cluster.
+
+    A member accepts the new node only after a restart, and the members restart one at a time. The
+    new node therefore also gets the start timeout of each member that does not know it yet.
+    """
+    other_nodes = [name for name in member_addresses(plan.settings.sections) if name != plan.name]
+    restart_count = sum(
+        plan.name not in member_addresses(peers.settings(name)) for name in peers.ready(other_nodes)
+    )
+    return replace(plan, start_timeout_s=plan.start_timeout_s * (1 + restart_count))
 
 
 @contextmanager

@@ -3,11 +3,20 @@
 import os
 import pwd
 import shutil
+from dataclasses import replace
 
 import pytest
 
-from rucket_platform.hosts import nodes
-from rucket_platform.hosts.agent import layout, main, server, services, start_check, system
+from rucket_platform.hosts import nodes, peers
+from rucket_platform.hosts.agent import (
+    layout,
+    main,
+    messages,
+    server,
+    services,
+    start_check,
+    system,
+)
 from rucket_platform.provider.hosts.host_node import host_plan
 from rucket_platform.substrates.substrate import ConfigStatus
 from tests.unit.platform.hosts.monitoring_host import Systemd
@@ -77,6 +86,30 @@ def test_a_removed_file_of_a_node_is_restored(plan, tmp_path, path):
 
     assert content() == original
     assert config() is ConfigStatus.AS_DECLARED
+
+
+def test_a_new_node_gets_time_for_the_restarts_on_the_other_hosts(plan, systemd, monkeypatch):
+    members = [f"{name}=127.0.0.1:9001" for name in "bcd"]
+    member = {"settings": {"cluster": {"peers": members}}, "is_ready": True}
+    cluster = {"peers": [*members, f"{plan.node.name}=127.0.0.1:9001"]}
+    settings = replace(plan.node.settings, sections={"cluster": cluster})
+    hosts = {**plan.hosts, **dict.fromkeys("bcd", plan.host)}
+    agent, timeouts_s = nodes.call, []
+
+    def call(host, operation, request):
+        if operation is messages.APPLY:
+            timeouts_s.append(request["timeout_s"])
+        if operation is messages.SETTINGS and request["owner"] != plan.owner():
+            return member
+        return agent(host, operation, request)
+
+    monkeypatch.setattr(nodes, "call", call)
+    monkeypatch.setattr(peers, "call", call)
+    systemd.active.clear()
+
+    nodes.HostNodes().ensure(replace(plan, node=replace(plan.node, settings=settings), hosts=hosts))
+
+    assert timeouts_s == [4 * plan.node.start_timeout_s]
 
 
 def test_removal_stops_a_node_whose_settings_are_gone(plan, systemd):

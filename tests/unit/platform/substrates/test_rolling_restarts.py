@@ -33,6 +33,10 @@ class Members:
         self._peers = [f"{name}={LOOPBACK}:{free_port_pair()}" for name in NAMES]
         self.journal = directory / "journal"
 
+    def declare(self, name):
+        self._ports[name] = free_ports(2)
+        self._peers.append(f"{name}={LOOPBACK}:{free_port_pair()}")
+
     def plan(self, name: str, secret: str, **wishes: Any) -> NodePlan:
         port, metrics_port = self._ports[name]
         directory = self._directory / "eu" / name
@@ -69,7 +73,7 @@ class Members:
         process.wait(timeout=5)
 
     def remove(self) -> None:
-        for name in NAMES:
+        for name in self._ports:
             directory = self._directory / "eu" / name
             LocalProcesses().remove(directory, directory / "data", delete_data=True)
 
@@ -215,3 +219,19 @@ def test_a_node_that_lost_its_settings_is_not_stopped_while_another_node_is_down
 
     assert "cannot be restarted safely" in str(_outcome(plan))
     assert psutil.pid_exists(first.pid)
+
+
+def test_a_new_node_also_gets_the_start_time_of_each_member_that_must_restart(members):
+    members.ensure()
+    members.declare("eu-4")
+    plan = replace(members.plan("eu-4", "s"), start_timeout_s=0.25)
+
+    assert "not ready within 1 s" in str(_outcome(plan))
+    assert "not ready within 1 s" in str(_outcome(plan)), "a second attempt needs the same time"
+
+
+def test_a_node_that_the_members_know_gets_only_its_own_start_time(members):
+    members.kill(members.ensure()[0])
+    plan = replace(members.plan(NAMES[0], "s", silent=True), start_timeout_s=0.25)
+
+    assert "not ready within 0.25 s" in str(_outcome(plan))

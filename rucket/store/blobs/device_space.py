@@ -36,6 +36,8 @@ PART_SIZE_BYTES: Final = 8 * 1024 * 1024
 """A disk that cannot take one part of an SDK's multipart upload counts as full."""
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
+_WRITING_PROCESS_COUNT: Final = 64
+"""A process measures again after it has written its share of the space that clients had left."""
 
 
 class DeviceSpace:
@@ -48,6 +50,7 @@ class DeviceSpace:
         self._clock = clock
         self._free_bytes: dict[int, tuple[float, int]] = {}
         self._free_bytes_requested: set[int] = set()
+        self._share_bytes: dict[int, int] = {}
         self._full_devices: set[int] = set()
 
     def forget(self, number: int) -> None:
@@ -172,7 +175,9 @@ class DeviceSpace:
             try:
                 budget = SpaceBudget.measure(self._disk, path)
                 free_bytes = budget.free_bytes
-                if not budget.allows(Purpose.DATA):
+                available_bytes = budget.available_bytes(Purpose.DATA)
+                self._share_bytes[number] = available_bytes // _WRITING_PROCESS_COUNT
+                if available_bytes < 0:
                     self._full_devices.add(number)
             except (DeviceError, FileNotFoundError):
                 free_bytes = 0  # `NodeBlobs.create` will hit the same error and report it.
@@ -181,8 +186,11 @@ class DeviceSpace:
             self._free_bytes[number] = (now_s, free_bytes)
         return free_bytes
 
-    def check_free_space(self, number: int) -> None:
-        """Checks that a device has free space for new blobs.
+    def check_free_space(self, number: int, size_bytes: int = 0) -> None:
+        """Checks that a device has free space for new blobs, before a write of `size_bytes`.
+
+        Fast clients can write more than the space for deletes while one measurement is valid.
+        Writes therefore also make the measurement expire.
 
         Raises:
             StorageFullError: The remaining space is reserved for deletes and subsequent compaction.
@@ -190,3 +198,6 @@ class DeviceSpace:
         self.cached_free_bytes(number)
         if number in self._full_devices:
             raise reserved_space_error(self._table.devices[number].path)
+        share_bytes = self._share_bytes[number] = self._share_bytes.get(number, 0) - size_bytes
+        if share_bytes < 0:
+            self._free_bytes[number] = (float("-inf"), self._free_bytes[number][1])

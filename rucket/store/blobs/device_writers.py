@@ -52,7 +52,7 @@ class DeviceWriter(BlobWriter):
     @override
     def write(self, data: Buffer) -> None:
         if (blob_id := self.blob_id) is None or not may_use_reserve(blob_id):
-            self._space.check_free_space(self._number)
+            self._space.check_free_space(self._number, len(data))
         try:
             self._writer.write(data)
         except (DeviceError, FileNotFoundError) as error:

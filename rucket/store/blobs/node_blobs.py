@@ -418,7 +418,7 @@ class NodeBlobs(Blobs):
         while candidates := self._space.candidates(numbers):
             number = choose_device(candidates, size_bytes_expected, self._random, preferred).number
             try:
-                self._space.check_free_space(number)
+                self._space.check_free_space(number, size_bytes_expected or 0)
                 written = write(self._table.devices[number].blobs)
             except StorageFullError as error:
                 self._space.record_full(number)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 from collections import Counter
 from pathlib import Path
@@ -18,7 +19,7 @@ from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
-from rucket.store.space_budget import REPLICA_HEADROOM_BYTES
+from rucket.store.space_budget import REPLICA_HEADROOM_BYTES, RESERVE_BYTES_MAX
 from tests.simulator.breakable_disk import BreakableDisk, Fault
 from tests.unit.fakes import FakeClock, FakeRandom
 
@@ -397,3 +398,25 @@ def test_a_burst_of_replicas_leaves_the_margin_for_log_and_index(devices: Device
 
     with pytest.raises(StorageFullError):
         blobs.create_replica(third, size_bytes)
+
+
+@pytest.mark.parametrize("process_count", [1, 8])
+@pytest.mark.parametrize("is_streamed", [False, True])
+def test_a_burst_of_uploads_leaves_the_space_for_deletes(devices, process_count, is_streamed):
+    limit_bytes, body = 2 * RESERVE_BYTES_MAX, bytes(10_000)
+    free = devices.disk.free = dict.fromkeys(devices.paths.values(), 0)
+    free[devices.paths[1]] = limit_bytes + 100 * len(body)
+    processes = [devices.process() for _ in range(process_count)]
+    writers = [blobs.create("STANDARD", None) for blobs in processes]
+
+    for turn in range(200):
+        with contextlib.suppress(StorageFullError):
+            if is_streamed:
+                writers[turn % process_count].write(body)
+            else:
+                processes[turn % process_count].store_all("STANDARD", [body])
+            free[devices.paths[1]] -= len(body)
+    for writer in writers:
+        writer.abort()
+
+    assert free[devices.paths[1]] == limit_bytes - len(body)

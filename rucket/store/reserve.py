@@ -151,6 +151,12 @@ class Reserve:
         )
         return True
 
+    def release_for_device(self, path: str) -> None:
+        """Releases the reserve if that is known to free space on the device at `path`."""
+        file_system = self._disk.file_system_of(path)
+        if file_system is not None and file_system == self._disk.file_system_of(self._directory):
+            self.release()
+
     def release_for_start(self) -> None:
         """Releases the reserve if the disk is nearly full, so that startup can create its files."""
         with suppress(OperatingError, FileNotFoundError):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from contextlib import ExitStack, contextmanager
@@ -248,6 +249,40 @@ def test_a_full_node_sends_clients_to_the_others_while_these_have_room(tmp_path:
         fill_nearly("two")
         fill_nearly("three")
         wait_until(lambda: all(map(is_ready, cluster.servers)), "all nodes are ready")
+
+
+def _packed_bytes(server, state):
+    sizes = re.findall(rf"rucket_storage_packed_{state}_bytes{{.*}} (.+)", server.metrics())
+    return sum(map(float, sizes))
+
+
+@pytest.mark.slow
+def test_compaction_frees_space_on_a_disk_that_another_program_has_filled(tmp_path):
+    with _small_device(tmp_path / "device", 256, "ext4") as device:
+        # With this ratio, records are copied only when the disk is almost full.
+        storage = {"data_dir": str(device / "data"), "packed": {"compaction_dead_ratio_min": 1.0}}
+        with RucketProcess(tmp_path / "server", {"storage": storage}) as server:
+            client = connect(server.endpoint, ALICE)
+            client.create_bucket(Bucket="bucket")
+            keys = [f"k{number:05}" for number in range(200)]
+            for key in keys:
+                client.put_object(Bucket="bucket", Key=key, Body=key[1:].encode() * 100_000)
+            for key in keys[::2]:
+                client.delete_object(Bucket="bucket", Key=key)
+            wait_until(
+                lambda: 50_000_000 <= _packed_bytes(server, "live") < 50_500_000,
+                "all segments are closed, and the deleted objects are collected",
+                timeout_s=150,
+            )
+
+            fill(device)
+
+            # A request could release the reserve file, so the test sends none while it waits.
+            wait_until(
+                lambda: shutil.disk_usage(device).free > 40_000_000, "space is freed", timeout_s=90
+            )
+            _becomes_writable(client)
+            _check_all(client, keys[1::2], 500_000)
 
 
 def _client_of(server, service, access_key, secret_key):

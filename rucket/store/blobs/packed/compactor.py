@@ -102,6 +102,25 @@ class _SegmentScan:
     def dead_bytes(self) -> int:
         return self.size_bytes - self.live_bytes
 
+    @property
+    def copy_bytes(self) -> int:
+        """The space for a copy of the live records, and an estimate for their relocation maps."""
+        return SEGMENT_HEADER_SIZE_BYTES + self.live_bytes + _MAP_COST_BYTES
+
+
+def _needs_reserve_file(budget: SpaceBudget, candidates: list[_SegmentScan]) -> bool:
+    """Returns whether compaction is blocked, and the reserve file would let it end an outage.
+
+    The program that filled the disk may also take the released space, so a smaller gain is not
+    worth the risk. Half of the file's space must remain for deletes.
+    """
+    if not candidates or budget.allows(Purpose.DATA):
+        return False
+    missing_bytes = candidates[0].copy_bytes - budget.available_bytes(Purpose.RECOVERY)
+    gain_bytes = sum(each.dead_bytes for each in candidates)
+    can_resume_writes = budget.available_bytes(Purpose.DATA) + gain_bytes >= 0
+    return can_resume_writes and 0 < missing_bytes <= budget.reserve_bytes // 2
+
 
 class MirrorPass(Protocol):
     """Compacts the mirrors of a device (`rucket.store.blobs.mirrors.mirror_compactor`)."""
@@ -125,6 +144,7 @@ class Compactor:
         dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
         mirrors: Compacts the mirrors of the same device at the start of each pass.
         may_summarize: Returns whether the data directory's format allows summaries.
+        release_reserve: Releases the reserve file, if the device shares its file system.
     """
 
     def __init__(
@@ -136,7 +156,9 @@ class Compactor:
         observer: DevicePackedMetrics,
         mirrors: MirrorPass | None = None,
         may_summarize: Callable[[], bool] = lambda: False,
+        release_reserve: Callable[[], None] = lambda: None,
     ) -> None:
+        self._release_reserve = release_reserve
         self._may_summarize = may_summarize
         self._is_summarizing = False
         self._summaries = blobs.summaries
@@ -259,8 +281,12 @@ class Compactor:
 
     def _compact_candidates(self) -> Iterator[int]:
         initial = self._measure_budget()
+        candidates = self._candidates(initial)
+        if _needs_reserve_file(initial, [self._scans[each] for each in candidates]):
+            self._release_reserve()
+            initial = self._measure_budget()
         has_copied = False
-        for segment_id in self._candidates(is_tight=initial.is_tight):
+        for segment_id in candidates:
             live_bytes = self._scans[segment_id].live_bytes
             if has_copied and self._must_wait_for_space(initial, live_bytes):
                 return
@@ -277,8 +303,12 @@ class Compactor:
         fits = budget.allows(Purpose.METADATA, SEGMENT_HEADER_SIZE_BYTES + live_bytes)
         return not fits and budget.free_bytes < initial.free_bytes
 
-    def _candidates(self, *, is_tight: bool) -> list[bytes]:
-        """Returns the segments worth compacting, emptiest first."""
+    def _candidates(self, budget: SpaceBudget) -> list[bytes]:
+        """Returns the segments worth compacting, emptiest first.
+
+        A copy that fails ends the pass, so segments that do not fit yet come last, smallest first.
+        """
+        is_tight, available_bytes = budget.is_tight, budget.available_bytes(Purpose.RECOVERY)
 
         def is_worthwhile(segment: _SegmentScan) -> bool:
             gain_bytes = segment.dead_bytes - SEGMENT_HEADER_SIZE_BYTES
@@ -289,11 +319,15 @@ class Compactor:
             return is_tight and gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
 
         found = [
-            (segment.live_bytes / max(1, segment.size_bytes), segment_id)
+            (
+                max(0, segment.copy_bytes - available_bytes),
+                segment.live_bytes / max(1, segment.size_bytes),
+                segment_id,
+            )
             for segment_id, segment in self._scans.items()
             if not segment.is_skipped and is_worthwhile(segment)
         ]
-        return [segment_id for _, segment_id in sorted(found)]
+        return [segment_id for *_, segment_id in sorted(found)]
 
     def _measure_budget(self) -> SpaceBudget:
         path = self._directory.segment_path(next(iter(self._scans)))

@@ -51,6 +51,7 @@ class PackedDevice:
         self.directory = directory
         self.bodies: dict[BlobId, bytes] = {}
         self.observer = Observer()
+        self.release_reserve = lambda: None
         self._disk = disk or OsDisk()
         self._random = FakeRandom(1)
         self.blobs = self.start()
@@ -104,6 +105,7 @@ class PackedDevice:
             dead_ratio_min,
             self.observer,
             may_summarize=lambda: True,
+            release_reserve=self.release_reserve,
         )
 
     def named_blobs(self, segment_id: bytes) -> Iterator[bytes]:

@@ -43,7 +43,14 @@ class Link:
         has_failed_in_scan: Whether those changes belong to a full sync or to the retries.
     """
 
-    def __init__(self, ports: StreamPorts, handshakes: Handshakes, status: StreamStatus) -> None:
+    def __init__(
+        self,
+        ports: StreamPorts,
+        handshakes: Handshakes,
+        status: StreamStatus,
+        wait_for_lane: Callable[[], Awaitable[bool]] | None = None,
+    ) -> None:
+        self._wait_for_lane = wait_for_lane
         self.ports = ports
         self.handshakes = handshakes
         self.status = status
@@ -60,6 +67,10 @@ class Link:
         """Whether the other region keeps a grant out of effect until earlier changes arrive."""
         local_version = self.ports.gateway.index.read(cluster_version)
         return min(local_version, self.handshakes.peer_version) >= RESTRICTIONS_VERSION
+
+    async def wait_for_lane(self) -> bool:
+        """Gives the restriction lane a head start, and returns whether the lane is ahead."""
+        return self._wait_for_lane is not None and await self._wait_for_lane()
 
     def in_order(self, batch: Batch) -> Batch:
         """Returns the batch to send. Each version carries the current state of its bucket."""

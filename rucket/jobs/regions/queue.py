@@ -29,7 +29,7 @@ from rucket.jobs.regions.pieces import WindowedPieces
 from rucket.jobs.regions.window import REQUEST_COUNT_MAX, Traffic
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
-from rucket.model.messages.region_messages import Result
+from rucket.model.messages.region_messages import Result, SentAccessKey, SentEntity, SentUser
 from rucket.service.geo.sending import outgoing
 from rucket.service.geo.sending.send_order import Entry, SendOrder, plan
 from rucket.state.changes import VersionChange
@@ -54,6 +54,7 @@ _MEDIUM_FACTOR: Final = 8
 _OFFER_SIZE_BYTES_MIN: Final = 16 * 1024
 _LARGE_COUNT_MIN: Final = 3
 _AHEAD_PAUSE_S_MAX: Final = 1.0
+_IDENTITIES: Final = (SentAccessKey, SentEntity, SentUser)
 _MS_PER_S: Final = 1000
 _CLASHES: Final = "a bucket with the same name has a different owner in that region"
 
@@ -234,6 +235,11 @@ class ChangeQueue(Generic[M]):
         )
         while items:
             sent = await ports.tasks.run_blocking(build, [each.change for each in items])
+            has_identities = any(isinstance(each, _IDENTITIES) for each in sent.batch.changes)
+            if has_identities and not self._is_scan:
+                # A batch holds the current state, so the creation of a key may carry its later
+                # deletion. The lane must deliver the key's replacement first.
+                await self._link.wait_for_lane()
             response = None
             if sent.batch.changes and not self._is_stopped:
                 batch = self._link.in_order(sent.batch)

@@ -113,7 +113,6 @@ class RegionStream:
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
         self._deletions = DeletionsAhead(ports, self._handshakes)
-        self._wait_for_lane = wait_for_lane
         self._moves = MoveOrder(
             ports.gateway.settings.region,
             ports.tasks,
@@ -124,7 +123,7 @@ class RegionStream:
         )
         self.lag_reported_at_s = -math.inf
         self._created_hlc = self._now_hlc()
-        self._link = Link(ports, self._handshakes, self._status)
+        self._link = Link(ports, self._handshakes, self._status, wait_for_lane)
         self._retries = Retries(self._link, partial(self._prepare, is_scan=True))
         self._connection = self._new_connection()
         self._attempted_number = 0  # An earlier attempt may have sent the records up to here.
@@ -492,8 +491,8 @@ class RegionStream:
         """Queues the changes of the log records after `position`."""
         is_announced = False
         has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
-        if self._wait_for_lane is not None and has_settings:
-            is_announced = await self._wait_for_lane() and self._link.orders_grants
+        if has_settings:
+            is_announced = await self._link.wait_for_lane() and self._link.orders_grants
         try:
             prepared = await self._prepare(changes, is_scan=False)
         except (RegionRejectedError, RegionUnreachableError) as error:

@@ -103,11 +103,13 @@ def lacks_replica(deployment, version):
 def check_majority(deployment, region, write):
     """Checks an acknowledged write to a Global bucket. Up to three regions, one peer suffices."""
     if region.others:
-        model = deployment.model
+        model, peers = deployment.model, _known_peers(deployment, region)
         objections = (
             f"no other region has received {version}"
             for version in model.written_by(write)
-            if len(model.holders[version]) == 1 and version not in model.deleted
+            if len(model.holders[version]) == 1
+            and version not in model.deleted
+            and not any(peer.contents.has_overwritten(version, region.name) for peer in peers)
         )
         judge(deployment, region, "stored by a majority", objections)
         deployment.activity.note(Feature.GLOBAL_WRITES)

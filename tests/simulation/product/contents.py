@@ -8,6 +8,7 @@ from functools import lru_cache
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.index import Table
+from rucket.state.regions.causality import version_vector_of
 from rucket.state.rows import (
     BUCKET,
     CONFLICT,
@@ -175,6 +176,17 @@ class Contents:
             version: {each.blob_id for each in CONTENT.decode(row.attachment).extents}
             for row, (version, _) in self._version_rows(self._rows or {})
         }
+
+    def has_overwritten(self, version, origin):
+        """Whether a local write has replaced a null version from the region `origin`.
+
+        If one transaction stores and replaces a version, the version never appears in `added`.
+        """
+        return version.is_null and any(
+            version_vector_of(OBJECT.decode(row.value)).get(origin) == version.hlc
+            for row, (stored, _) in self._version_rows(self._rows or {})
+            if stored.path == version.path and stored.is_null
+        )
 
     def _update(self, tables):
         snapshot = SimulatedSnapshot(tables, self._observer)

@@ -15,7 +15,7 @@ from itertools import groupby, pairwise
 from tests.simulation.product import claims
 from tests.simulation.product.disks import stored_blobs
 from tests.simulation.product.model import DAY_S, Rules
-from tests.simulation.product.plan import LOCK_BUCKETS, LOGS, PLAIN
+from tests.simulation.product.plan import LOCK_BUCKETS, LOGS, PLAIN, Feature
 from tests.simulator.errors import SimulationError
 
 _TIMEOUT_S = 40.0
@@ -71,10 +71,16 @@ async def fill_disk(deployment, region):
 
 async def _add_space(deployment, region):
     """Runs forever. Adds space to a disk that is almost full although it holds no garbage."""
+    # Refetching leaves 15% more than clients do, and then asks the operator for space.
+    may_refetch = region.others and deployment.plan.features & {
+        Feature.DEVICE_LOSS,
+        Feature.CORRUPTION,
+    }
+    kept_share = 1 / 8 + (0.15 if may_refetch else 0)
     while True:
         for node in region.nodes:
             volume = node.volume
-            if volume.free_bytes() < volume.capacity_bytes // 8 + 2 * _LOG_SIZE_BYTES:
+            if volume.free_bytes() < int(kept_share * volume.capacity_bytes) + 2 * _LOG_SIZE_BYTES:
                 await _until_space_returns(deployment, region)
                 volume.capacity_bytes += _HEADROOM_BYTES
                 deployment.log(f"{node.prefix}volume grows to {volume.capacity_bytes} bytes")

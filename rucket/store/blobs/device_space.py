@@ -189,15 +189,19 @@ class DeviceSpace:
     def check_free_space(self, number: int, size_bytes: int = 0) -> None:
         """Checks that a device has free space for new blobs, before a write of `size_bytes`.
 
-        Fast clients can write more than the space for deletes while one measurement is valid.
-        Writes therefore also make the measurement expire.
-
         Raises:
             StorageFullError: The remaining space is reserved for deletes and subsequent compaction.
         """
         self.cached_free_bytes(number)
         if number in self._full_devices:
             raise reserved_space_error(self._table.devices[number].path)
+        self.record_write(number, size_bytes)
+
+    def record_write(self, number: int, size_bytes: int) -> None:
+        """Makes a device's measurement expire once this process has written its share.
+
+        Fast writers could otherwise use the space for deletes while one measurement is valid.
+        """
         share_bytes = self._share_bytes[number] = self._share_bytes.get(number, 0) - size_bytes
         if share_bytes < 0:
             self._free_bytes[number] = (float("-inf"), self._free_bytes[number][1])

@@ -344,6 +344,7 @@ class NodeBlobs(Blobs):
             blob_id, size_bytes = batch[0][0], sum(len(data) for _, data in batch)
             write = functools.partial(_write_batch, replicas=batch, uses_mirrors=uses_mirrors)
             number, _ = self._write_to_replica_device(blob_id, size_bytes, write)
+            self._space.record_write(number, size_bytes)
             self._locator.record_location(blob_id, number)
 
     def _store_slot(self, file_id: BlobId, data: Buffer) -> None:

@@ -420,3 +420,18 @@ def test_a_burst_of_uploads_leaves_the_space_for_deletes(devices, process_count,
         writer.abort()
 
     assert free[devices.paths[1]] == limit_bytes - len(body)
+
+
+def test_a_burst_of_small_replicas_leaves_the_space_for_deletes(devices, monkeypatch):
+    monkeypatch.setattr(FileBlobs, "store_replicas", lambda *_: None, raising=False)
+    limit_bytes, body = 2 * RESERVE_BYTES_MAX, bytes(10_000)
+    free = devices.disk.free = dict.fromkeys(devices.paths.values(), 0)
+    free[devices.paths[1]] = limit_bytes + 5 * len(body)
+    blobs = devices.process()
+
+    for _ in range(10):
+        with contextlib.suppress(StorageFullError):
+            blobs.store_replicas([(new_file_blob_id(1, SystemRandom()), body)])
+            free[devices.paths[1]] -= len(body)
+
+    assert free[devices.paths[1]] == limit_bytes - len(body)

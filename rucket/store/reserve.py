@@ -6,6 +6,9 @@ store data are therefore refused early, as `rucket.store.space_budget` describes
 The reserve file protects against another program filling the disk. While the file is absent, only
 deletes are accepted. The file is recreated as soon as the free space reaches twice its size.
 Commands that revoke access are treated like deletes (`rucket.state.space_use`).
+
+Compaction never releases the file, because the other program may still be writing and would take
+the space. A restart releases it, after the operator has stopped that program.
 """
 
 from __future__ import annotations
@@ -150,12 +153,6 @@ class Reserve:
             self._directory,
         )
         return True
-
-    def release_for_device(self, path: str) -> None:
-        """Releases the reserve if that is known to free space on the device at `path`."""
-        file_system = self._disk.file_system_of(path)
-        if file_system is not None and file_system == self._disk.file_system_of(self._directory):
-            self.release()
 
     def release_for_start(self) -> None:
         """Releases the reserve if the disk is nearly full, so that startup can create its files."""

@@ -257,7 +257,7 @@ def _packed_bytes(server, state):
 
 
 @pytest.mark.slow
-def test_compaction_frees_space_on_a_disk_that_another_program_has_filled(tmp_path):
+def test_a_restart_lets_compaction_free_a_disk_that_another_program_has_filled(tmp_path):
     with _small_device(tmp_path / "device", 256, "ext4") as device:
         # With this ratio, records are copied only when the disk is almost full.
         storage = {"data_dir": str(device / "data"), "packed": {"compaction_dead_ratio_min": 1.0}}
@@ -278,8 +278,15 @@ def test_compaction_frees_space_on_a_disk_that_another_program_has_filled(tmp_pa
             )
 
             fill(device)
+            wait_until(
+                lambda: "compaction: no space left" in server.log_tail(),
+                "compaction fails",
+                timeout_s=90,
+            )
+            assert (device / "data" / "reserve").exists(), "the other program may still be writing"
+            server.stop()
+            server.start()
 
-            # A request could release the reserve file, so the test sends none while it waits.
             wait_until(
                 lambda: shutil.disk_usage(device).free > 40_000_000, "space is freed", timeout_s=90
             )

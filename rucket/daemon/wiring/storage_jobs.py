@@ -46,7 +46,6 @@ from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.old_device_copy import OldDeviceCopy
 from rucket.store.blobs.packed.compactor import Compactor
-from rucket.store.reserve import Reserve
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 
 if TYPE_CHECKING:
@@ -235,7 +234,6 @@ def build_compactions(
     devices, index = ports.devices, ports.resources.open_index()
     metrics = PackedMetrics()
     clock, index_lock = ports.context.clock, ports.resources.threads.lock()
-    reserve = Reserve(ports.resources.disk, ports.resources.directory.root)
     allows_summaries = False
 
     def may_summarize() -> bool:
@@ -258,7 +256,6 @@ def build_compactions(
             metrics.for_device(number),
             MirrorCompactor(blobs.mirrors, clock, referenced, may_summarize=may_summarize),
             may_summarize,
-            lambda: reserve.release_for_device(devices.paths[number]),
         )
         return DeviceCompaction(compactor, devices.flags, number)
 

@@ -103,14 +103,3 @@ def test_a_start_takes_the_reserve_only_where_it_may_need_it(tmp_path: Path) -> 
 def test_removals_are_told_apart(command: Command, expected: bool) -> None:  # noqa: FBT001
     """A rule removes things later."""
     assert consumes_space(command) is not expected
-
-
-@pytest.mark.parametrize(("device", "is_kept"), [("same", False), ("other", True), (None, True)])
-def test_the_reserve_is_kept_if_another_file_system_is_full(tmp_path, monkeypatch, device, is_kept):
-    disk = _disk(128, tmp_path)
-    monkeypatch.setattr(disk, "file_system_of", {str(tmp_path): "same", "/device": device}.get)
-    (tmp_path / RESERVE_NAME).touch()
-
-    Reserve(disk, str(tmp_path)).release_for_device("/device")
-
-    assert (tmp_path / RESERVE_NAME).exists() == is_kept

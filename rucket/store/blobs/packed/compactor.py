@@ -108,20 +108,6 @@ class _SegmentScan:
         return SEGMENT_HEADER_SIZE_BYTES + self.live_bytes + _MAP_COST_BYTES
 
 
-def _needs_reserve_file(budget: SpaceBudget, candidates: list[_SegmentScan]) -> bool:
-    """Returns whether compaction is blocked, and the reserve file would let it end an outage.
-
-    The program that filled the disk may also take the released space, so a smaller gain is not
-    worth the risk. Half of the file's space must remain for deletes.
-    """
-    if not candidates or budget.allows(Purpose.DATA):
-        return False
-    missing_bytes = candidates[0].copy_bytes - budget.available_bytes(Purpose.RECOVERY)
-    gain_bytes = sum(each.dead_bytes for each in candidates)
-    can_resume_writes = budget.available_bytes(Purpose.DATA) + gain_bytes >= 0
-    return can_resume_writes and 0 < missing_bytes <= budget.reserve_bytes // 2
-
-
 class MirrorPass(Protocol):
     """Compacts the mirrors of a device (`rucket.store.blobs.mirrors.mirror_compactor`)."""
 
@@ -144,7 +130,6 @@ class Compactor:
         dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
         mirrors: Compacts the mirrors of the same device at the start of each pass.
         may_summarize: Returns whether the data directory's format allows summaries.
-        release_reserve: Releases the reserve file, if the device shares its file system.
     """
 
     def __init__(
@@ -156,9 +141,7 @@ class Compactor:
         observer: DevicePackedMetrics,
         mirrors: MirrorPass | None = None,
         may_summarize: Callable[[], bool] = lambda: False,
-        release_reserve: Callable[[], None] = lambda: None,
     ) -> None:
-        self._release_reserve = release_reserve
         self._may_summarize = may_summarize
         self._is_summarizing = False
         self._summaries = blobs.summaries
@@ -281,12 +264,8 @@ class Compactor:
 
     def _compact_candidates(self) -> Iterator[int]:
         initial = self._measure_budget()
-        candidates = self._candidates(initial)
-        if _needs_reserve_file(initial, [self._scans[each] for each in candidates]):
-            self._release_reserve()
-            initial = self._measure_budget()
         has_copied = False
-        for segment_id in candidates:
+        for segment_id in self._candidates(initial):
             live_bytes = self._scans[segment_id].live_bytes
             if has_copied and self._must_wait_for_space(initial, live_bytes):
                 return

@@ -51,7 +51,6 @@ class PackedDevice:
         self.directory = directory
         self.bodies: dict[BlobId, bytes] = {}
         self.observer = Observer()
-        self.release_reserve = lambda: None
         self._disk = disk or OsDisk()
         self._random = FakeRandom(1)
         self.blobs = self.start()
@@ -105,7 +104,6 @@ class PackedDevice:
             dead_ratio_min,
             self.observer,
             may_summarize=lambda: True,
-            release_reserve=self.release_reserve,
         )
 
     def named_blobs(self, segment_id: bytes) -> Iterator[bytes]:

@@ -19,7 +19,6 @@ class SmallDisk(OsDisk):
         super().__init__()
         self.directory = directory
         self.usable_bytes = 40 * MIB
-        self.size_bytes = 384 * MIB
         self.removed = []
         self.held_bytes = 0
         self.has_readers = False
@@ -31,7 +30,7 @@ class SmallDisk(OsDisk):
         return self.usable_bytes - self.used_bytes() - self.held_bytes
 
     def capacity_bytes(self, _path):
-        return self.size_bytes
+        return 384 * MIB
 
     def remove(self, path):
         before_bytes = self.used_bytes()
@@ -115,28 +114,4 @@ def test_a_segment_that_does_not_fit_waits_for_a_smaller_segment(tmp_path):
     device.compact()
 
     assert [each for each in disk.removed if each in (small, large)] == [small, large]
-    device.check()
-
-
-@pytest.mark.parametrize(
-    ("reserve_bytes", "free_bytes", "release_count"),
-    [
-        pytest.param(256 * 1024, 0, 1, id="nothing fits"),
-        pytest.param(256 * 1024, 200_000, 0, id="the first copy fits"),
-        pytest.param(MIB, 0, 0, id="writes could not resume"),
-        pytest.param(64 * 1024, 0, 0, id="too little would remain for deletes"),
-    ],
-)
-def test_the_reserve_file_is_released_only_if_that_helps(
-    tmp_path, reserve_bytes, free_bytes, release_count
-):
-    device, disk = filled(tmp_path, 15_000, 160, 300 * MIB)
-    device.compact(0.9)  # This removes the empty spare segment.
-    disk.size_bytes, disk.usable_bytes = 16 * reserve_bytes, disk.used_bytes() + free_bytes
-    releases = []
-    device.release_reserve = lambda: releases.append(reserve_bytes)
-
-    device.compact()
-
-    assert len(releases) == release_count
     device.check()

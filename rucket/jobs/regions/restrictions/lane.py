@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 import math
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -19,7 +20,7 @@ import msgspec
 
 from rucket.jobs.regions.restrictions.outbox import Outbox
 from rucket.jobs.runner import Job, StepResult, no_work
-from rucket.model.errors import RegionRejectedError, RegionUnreachableError
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
@@ -67,6 +68,7 @@ _UPGRADE_POLL_S: Final = 1.0
 _LIST_INTERVAL_S: Final = 1.0
 _HEAD_START_S_MAX: Final = 2.0
 _HEAD_START_POLL_S: Final = 0.005
+_CLAIM_WAIT_S_MAX: Final = 0.5
 
 _logger = logging.getLogger(__name__)
 
@@ -217,8 +219,11 @@ class RestrictionLane:
         )
         claimed = outbox.position if any(queued.values()) else None
         if claimed is not None and orders_grants and self._lost is None:
-            # The other region may store the claim although its response is lost.
+            # The other region may store the claim although this process never sees the response.
             outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
+            # A revocation must be sent even if this region cannot commit. `_save` tries again.
+            with suppress(OperatingError, TimeoutError):
+                await ports.gateway.tasks.within(_CLAIM_WAIT_S_MAX, self._store_claim(outbox))
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
         order = msgspec.structs.replace(
             report,
@@ -283,8 +288,12 @@ class RestrictionLane:
             progress = outbox.progress(report.progress.complete_hlc())
             await self._store(msgspec.structs.replace(progress, peer_grants=self._peer_grants))
             outbox.has_moved, self._saved_at_s = False, self._now_s()
-        elif self._saved is not None and self._saved.claimed_hlc < outbox.claimed_hlc:
-            # After a restart, the log may be too short to show that the claim was this region's.
+        else:
+            await self._store_claim(outbox)
+
+    async def _store_claim(self, outbox: Outbox) -> None:
+        """Stores the newest claim, because the log may no longer have it after a restart."""
+        if self._saved is not None and self._saved.claimed_hlc < outbox.claimed_hlc:
             await self._store(msgspec.structs.replace(self._saved, claimed_hlc=outbox.claimed_hlc))
 
     def _has_new_status(self, outbox: Outbox) -> bool:

@@ -1,13 +1,16 @@
 """A grant whose earlier changes were lost waits until its owner sets the permission again."""
 
+import asyncio
 import copy
 import json
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 from msgspec import structs
 
 from rucket.jobs.regions.history import history_job
+from rucket.jobs.regions.ports import StreamPorts
 from rucket.model.buckets.configurations import (
     POLICY,
     PUBLIC_ACCESS_BLOCK,
@@ -15,7 +18,7 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
 )
 from rucket.model.buckets.delegation import Delegation
-from rucket.model.errors import RegionUnreachableError
+from rucket.model.errors import RegionUnreachableError, StorageFullError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
@@ -173,18 +176,23 @@ async def test_a_restart_loses_no_grant(sites, is_log_truncated):
     assert us.allows("other")
 
 
-async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch):
+class CrashError(Exception):
+    pass
+
+
+@pytest.mark.parametrize("error", [RegionUnreachableError, CrashError])
+async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch, error):
     eu, us = await connected(sites, "eu", "us")
     link = eu.links["us"]
     send_changes = link.send_changes
 
     async def lose_response(batch):
         await send_changes(batch)
-        raise RegionUnreachableError("the link is cut")
+        raise error("the response is lost")
 
     await eu.delete("secret")
     await eu.configure(POLICY, public(""))
-    with monkeypatch.context() as patch:
+    with monkeypatch.context() as patch, suppress(CrashError):
         patch.setattr(link, "send_changes", lose_response)
         await link.run_lane(1)
     link.truncate_log()
@@ -192,6 +200,25 @@ async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch
     await link.run_lane()
     await link.deliver()
     assert us.allows("other")
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_a_revocation_is_sent_although_its_claim_cannot_be_stored(sites, monkeypatch, hangs):
+    eu, us = await connected(sites, "eu", "us")
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    await eu.configure(POLICY, None)
+    assert us.allows("secret")
+
+    async def fail(*_):
+        if hangs and us.allows("secret"):
+            await asyncio.Event().wait()
+        raise StorageFullError("the disk is full")
+
+    monkeypatch.setattr(StreamPorts, "commit_notes", fail)
+    with pytest.raises(StorageFullError):
+        await asyncio.wait_for(eu.links["us"].run_lane(), 30)
+    assert not us.allows("secret")
 
 
 async def test_only_the_restricting_part_applies_after_the_granting_region_is_removed(sites):

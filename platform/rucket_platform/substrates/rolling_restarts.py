@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import logging
 import os
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -87,9 +88,10 @@ def with_time_to_join(plan: NodePlan, peers: Peers) -> NodePlan:
     new node therefore also gets the start timeout of each member that does not know it yet.
     """
     other_nodes = [name for name in member_addresses(plan.settings.sections) if name != plan.name]
-    restart_count = sum(
-        plan.name not in member_addresses(peers.settings(name)) for name in peers.ready(other_nodes)
-    )
+    # Readiness does not matter, because the first restart may already have caused an election.
+    with ThreadPoolExecutor(max_workers=max(1, len(other_nodes))) as pool:
+        deployed = [settings for settings in pool.map(peers.settings, other_nodes) if settings]
+    restart_count = sum(plan.name not in member_addresses(settings) for settings in deployed)
     return replace(plan, start_timeout_s=plan.start_timeout_s * (1 + restart_count))
 
 

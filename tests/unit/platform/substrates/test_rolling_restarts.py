@@ -235,3 +235,12 @@ def test_a_node_that_the_members_know_gets_only_its_own_start_time(members):
     plan = replace(members.plan(NAMES[0], "s", silent=True), start_timeout_s=0.25)
 
     assert "not ready within 0.25 s" in str(_outcome(plan))
+
+
+def test_a_new_node_also_gets_the_start_time_of_members_that_are_not_ready(members):
+    members.kill(members.ensure()[0])
+    members.declare("eu-4")
+    members.declare("eu-5")
+    plan = replace(members.plan("eu-4", "s"), start_timeout_s=0.25)
+
+    assert "not ready within 1 s" in str(_outcome(plan))

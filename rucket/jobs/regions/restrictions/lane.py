@@ -162,6 +162,8 @@ class RestrictionLane:
                 self._retry_at_s, self._handshake_at_s = self._now_s() + _RETRY_S, -math.inf
         if not outbox.has_settings:
             self._sent_number = outbox.position.sequence_number
+        if has_sent and not outbox.is_empty:
+            return StepResult(0.0)  # A commit that hangs must not delay the next batch.
         if local_version >= RESTRICTIONS_VERSION:
             await self._save(outbox, report)
         if has_read or has_sent:
@@ -221,6 +223,7 @@ class RestrictionLane:
         if claimed is not None and orders_grants and self._lost is None:
             # The other region may store the claim although this process never sees the response.
             outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
+        if orders_grants:
             # A revocation must be sent even if this region cannot commit. `_save` tries again.
             with suppress(OperatingError, TimeoutError):
                 await ports.gateway.tasks.within(_CLAIM_WAIT_S_MAX, self._store_claim(outbox))

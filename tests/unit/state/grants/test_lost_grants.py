@@ -28,7 +28,7 @@ from rucket.service.sessions.delegations import delegated_access
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.outcomes import RecentOutcomes
-from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public, remove
+from tests.unit.jobs.regions.restrictions.lanes import acl, connected, deliver_all, public, remove
 from tests.unit.state.grants.accounts import ADA, Account, listing
 
 
@@ -203,11 +203,15 @@ async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch
 
 
 @pytest.mark.parametrize("hangs", [False, True])
-async def test_a_revocation_is_sent_although_its_claim_cannot_be_stored(sites, monkeypatch, hangs):
+async def test_revocations_are_sent_although_their_claim_cannot_be_stored(
+    sites, monkeypatch, hangs
+):
     eu, us = await connected(sites, "eu", "us")
     await eu.configure(POLICY, public(""))
+    await eu.change("secret", acl=acl("public-read"))
     await deliver_all(eu, us)
     await eu.configure(POLICY, None)
+    await eu.change("secret", acl=acl("private"))  # This change needs a second batch.
     assert us.allows("secret")
 
     async def fail(*_):
@@ -217,7 +221,7 @@ async def test_a_revocation_is_sent_although_its_claim_cannot_be_stored(sites, m
 
     monkeypatch.setattr(StreamPorts, "commit_notes", fail)
     with pytest.raises(StorageFullError):
-        await asyncio.wait_for(eu.links["us"].run_lane(), 30)
+        await asyncio.wait_for(eu.links["us"].run_lane(), 20)
     assert not us.allows("secret")
 
 

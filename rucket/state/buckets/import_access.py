@@ -47,6 +47,11 @@ STALE_PASS: Final = Rejected(
     InvalidBucketState.code,
     "Another pass has taken over the import into this bucket. Run only one pass at a time.",
 )
+_REGION_CHANGED: Final = Rejected(
+    InvalidBucketState.code,
+    "This pass began in another region, or before this store was restored or joined other regions. "
+    "Run the import again.",
+)
 _NOT_IMPORTED: Final = Rejected(
     InvalidBucketState.code,
     "The bucket has a version with this key and ID that the import did not create. Abandon the "
@@ -64,8 +69,9 @@ def bucket_of_pass(
     state = import_of(bucket)
     if state.phase != "running":
         return IMPORT_FINISHED if state.phase == "finished" else NO_IMPORT
-    is_current = (state.pass_id, state.region) == (pass_id, importing_region(snapshot))
-    return bucket if is_current else STALE_PASS
+    if state.pass_id != pass_id:
+        return STALE_PASS
+    return bucket if state.region == importing_region(snapshot) else _REGION_CHANGED
 
 
 def bucket_of_insertion(

@@ -31,6 +31,7 @@ def _expect(found, expected):
 class Importer:
     def __init__(self, regions, counts):
         self._clients = [new_client(region, "importer") for region in regions]
+        self._witness = regions[0].region_witness
         self._tasks = regions[0].client_tasks
         self._random = regions[0].scheduler.random_stream("importer")
         self._counts = counts
@@ -43,6 +44,8 @@ class Importer:
         await self._send("PUT")
         if self._is_versioned:
             await self._send("PUT", "versioning=", _ENABLED)
+        while not self._witness.has_joined:  # Joining would fence the first pass.
+            await self._tasks.sleep(0.1)
         for _ in range(5):
             stale = f"x-rucket-import-changes=&pass={self._pass_id}"
             self._pass_id = (await self._control("begin"))["pass_id"]

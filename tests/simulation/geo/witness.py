@@ -48,7 +48,7 @@ from rucket.state.rows import (
     prefix_end,
     versions_prefix,
 )
-from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.bucket_merging import bucket_state, joined_region_name
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import conflict_winner, find_tombstone
@@ -97,6 +97,10 @@ class RegionWitness(EventWitness):
     def write_ids(self) -> set[str]:
         """The writes that are in the log."""
         return {each.user_metadata.get("write-id", "") for each in self.made.values()}
+
+    @property
+    def has_joined(self):
+        return bool(joined_region_name(self._rows))
 
     def _add(self, entry: LogEntry) -> None:
         command = decode_command(entry.payload)

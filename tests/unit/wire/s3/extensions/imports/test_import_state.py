@@ -196,3 +196,15 @@ async def test_the_need_for_an_upgrade_is_reported_before_the_client_creates_a_b
     bucket = Destination((await sites.add(version=5)).gateway)
 
     assert b"finish-upgrade" in (await bucket.send("GET", "?x-rucket-import")).body
+
+
+async def test_joining_other_regions_ends_a_pass_and_the_next_pass_continues(sites):
+    site = await sites.add()
+    bucket = await Destination(site.gateway).create()
+    await bucket.apply(version("a", "1"))
+    await site.commit(commands.JoinRegions, "eu")
+
+    assert "joined other regions" in await bucket.control("finish")
+    assert await bucket.control("begin") == "running"
+    assert await bucket.control("finish") == "finished"
+    assert await bucket.ids() == ["1"]

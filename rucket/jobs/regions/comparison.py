@@ -189,8 +189,7 @@ class RegionComparison:
     async def _record_loss(self, reason: str, **fields: Any) -> None:
         _logger.info("comparing with all other regions, because %s", reason)
         self._pass = None
-        loss = notes.LOSS.update(self._read().applied_hlc + 1)
-        await self._update(loss, notes.trigger_note(self._context), **fields)
+        await self._update(*notes.loss_notes(self._context), **fields)
 
     async def _poll_peer(self) -> PeerStatus:
         pair = self._read().pair

@@ -162,9 +162,8 @@ class RestrictionLane:
                 self._retry_at_s, self._handshake_at_s = self._now_s() + _RETRY_S, -math.inf
         if not outbox.has_settings:
             self._sent_number = outbox.position.sequence_number
-        if has_sent and not outbox.is_empty:
-            return StepResult(0.0)  # A commit that hangs must not delay the next batch.
-        if local_version >= RESTRICTIONS_VERSION:
+        # A commit that hangs must not delay a queued change.
+        if outbox.is_empty and local_version >= RESTRICTIONS_VERSION:
             await self._save(outbox, report)
         if has_read or has_sent:
             return StepResult(0.0)
@@ -287,7 +286,7 @@ class RestrictionLane:
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
         age_s = self._now_s() - self._saved_at_s
         is_due = outbox.has_moved and age_s >= _REFRESH_S
-        if outbox.is_empty and (is_due or (age_s >= _REPORT_S and self._has_new_status(outbox))):
+        if is_due or (age_s >= _REPORT_S and self._has_new_status(outbox)):
             progress = outbox.progress(report.progress.complete_hlc())
             await self._store(msgspec.structs.replace(progress, peer_grants=self._peer_grants))
             outbox.has_moved, self._saved_at_s = False, self._now_s()

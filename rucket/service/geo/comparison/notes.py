@@ -18,7 +18,7 @@ from rucket.service.commits import new_commit_id, store_notes
 from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import Note
 from rucket.state.regions.returned_versions import RETURNED
-from rucket.state.rows import Codec, next_bucket_id
+from rucket.state.rows import Codec, applied_position, next_bucket_id
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -133,6 +133,11 @@ def pair_states(snapshot: Snapshot) -> dict[str, PairState]:
 def trigger_note(context: ServiceContext, resolution: Resolution | None = None) -> StreamNote:
     """Builds a note that starts a comparison with every peer, in both directions."""
     return TRIGGER.update(Trigger(new_commit_id(context), resolution))
+
+
+def loss_notes(context: ServiceContext) -> tuple[StreamNote, StreamNote]:
+    """Builds the notes that outdate all earlier passes and start a new comparison."""
+    return LOSS.update(context.index.read(applied_position)[1] + 1), trigger_note(context)
 
 
 def is_outdated(

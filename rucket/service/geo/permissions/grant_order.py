@@ -16,6 +16,7 @@ from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChange
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import store_notes
+from rucket.service.geo.comparison import notes as comparison_notes
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
@@ -121,6 +122,8 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
     elif stored is not None and order.lost and order.lost == stored.claimed:
+        # The region may lack its own last revocations although it has the stream's last position.
+        await comparison_notes.commit_notes(context, *comparison_notes.loss_notes(context))
         # The clock of the returning region may be behind, but no reported grant is newer.
         stored = await _record_loss(context, region, stored, max(order.resumed_hlc, order.lost.hlc))
     is_reliable = received is not None and received.sequence_number >= order.confirmed_number

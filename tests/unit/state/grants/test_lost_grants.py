@@ -21,6 +21,7 @@ from rucket.model.buckets.delegation import Delegation
 from rucket.model.errors import RegionUnreachableError, StorageFullError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
+from rucket.service.geo.comparison.notes import LOSS, TRIGGER
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
 from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.s3 import buckets
@@ -176,6 +177,27 @@ async def test_a_restart_loses_no_grant(sites, is_log_truncated):
     assert us.allows("other")
 
 
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_a_region_that_has_lost_its_last_revocation_is_compared_once(sites, is_restored):
+    eu, us = await connected(sites, "eu", "us")
+    link = eu.links["us"]
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    restart = take_snapshot(eu) if is_restored else link.restart
+    await eu.configure(POLICY, None)
+    await link.run_lane()  # The stream of us stores no position that would reveal the restore.
+    before = TRIGGER.read(us.site.index)
+
+    restart()
+    await link.run_lane()
+
+    requested = TRIGGER.read(us.site.index)
+    assert (requested != before) == LOSS.exists(us.site.index) == is_restored
+    link.restart()
+    await link.run_lane()
+    assert TRIGGER.read(us.site.index) == requested
+
+
 class CrashError(Exception):
     pass
 
@@ -203,8 +225,9 @@ async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch
 
 
 @pytest.mark.parametrize("hangs", [False, True])
+@pytest.mark.parametrize("failed_send_count", [0, 1])
 async def test_revocations_are_sent_although_their_claim_cannot_be_stored(
-    sites, monkeypatch, hangs
+    sites, monkeypatch, hangs, failed_send_count
 ):
     eu, us = await connected(sites, "eu", "us")
     await eu.configure(POLICY, public(""))
@@ -220,8 +243,12 @@ async def test_revocations_are_sent_although_their_claim_cannot_be_stored(
         raise StorageFullError("the disk is full")
 
     monkeypatch.setattr(StreamPorts, "commit_notes", fail)
+    link = eu.links["us"]
+    link.is_cut = True
+    await asyncio.wait_for(link.run_lane(failed_send_count), 20)
+    link.is_cut = False
     with pytest.raises(StorageFullError):
-        await asyncio.wait_for(eu.links["us"].run_lane(), 20)
+        await asyncio.wait_for(link.run_lane(), 20)
     assert not us.allows("secret")
 
 

@@ -335,7 +335,7 @@ def test_a_node_writes_nothing_to_an_unmounted_path_before_it_is_stopped(tmp_pat
         with objects.writing():
             paths[1].rename(tmp_path / "unmounted")
             paths[1].mkdir(exist_ok=True)
-            _wait_for_log(server, "cannot read the data directory")
+            _wait_for_log(server, "LOCK is missing")  # A write or the periodic check finds this.
         os.kill(server.pid, signal.SIGCONT)
         objects.write()
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.device_metrics import DeviceState
+from rucket.store.blobs.device_space import PART_SIZE_BYTES
 from rucket.store.space_budget import Purpose, SpaceBudget, replica_space_bytes
 
 if TYPE_CHECKING:
@@ -52,14 +53,21 @@ def estimate_space_bytes(usage: DiskUsage) -> int:
 
 
 def available_bytes(device: DeviceView) -> int:
-    """Returns the space of a device that new blobs may use, which is negative if it is full."""
-    budget = SpaceBudget(device.free_bytes, device.used_bytes + device.free_bytes)
-    return budget.available_bytes(Purpose.DATA)
+    """Returns the space of a device that new blobs may use, or 0 if the device is full."""
+    return 0 if is_full(device) else _device_budget(device).available_bytes(Purpose.DATA)
 
 
 def is_full(device: DeviceView) -> bool:
-    """Returns whether the remaining space of a device is reserved for deletions."""
-    return available_bytes(device) < 0
+    """Returns whether a device lacks the space for an ordinary upload.
+
+    A refused upload returns its space, so a full device stays slightly above the budget's limit.
+    """
+    budget = _device_budget(device)
+    return not budget.allows(Purpose.DATA, min(PART_SIZE_BYTES, budget.reserve_bytes))
+
+
+def _device_budget(device: DeviceView) -> SpaceBudget:
+    return SpaceBudget(device.free_bytes, device.used_bytes + device.free_bytes)
 
 
 def _budget_of(peer: BlobPeer) -> SpaceBudget | None:

@@ -239,7 +239,7 @@ class GatewayContext(ServiceContext):
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
             The call is blocking.
-        is_device_full: Returns whether a device's remaining space is reserved for deletions.
+        is_device_full: Returns whether a device lacks the space for an ordinary upload.
         fragments: The erasure coding profile that a cluster prefers, or None for replicas.
         fragments_from_bytes: The minimum size of an erasure-coded blob.
         has_free_space: Returns whether the data directory has space for the metadata of new

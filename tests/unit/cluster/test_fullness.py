@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.fullness import is_in_full_minority
+from rucket.cluster.fullness import available_bytes, is_full, is_in_full_minority
 from rucket.model.errors import DeviceUnavailableError
 from rucket.ports.devices import DeviceView
 from rucket.ports.replicas import DiskUsage
@@ -45,3 +45,20 @@ def test_a_node_is_full_alone_while_a_majority_has_room(devices, fills, expected
     members = SimpleNamespace(peers=tuple(map(member, fills)))
 
     assert is_in_full_minority(lambda: devices, members) is expected
+
+
+@pytest.mark.parametrize(
+    ("capacity_mib", "free_mib", "available_mib"),
+    [(320, 31, 0), (320, 35, 0), (320, 40, 8), (100_000, 135, 0), (32, 5, 0), (32, 6, 2)],
+)
+def test_a_device_stays_full_after_a_refused_upload_has_returned_its_space(
+    capacity_mib, free_mib, available_mib
+):
+    device = DeviceView(0, "/data", "ok", free_mib << 20, (capacity_mib - free_mib) << 20)
+
+    assert is_full(device) == (not available_mib)
+    assert available_bytes(device) == available_mib << 20
+
+
+def test_a_device_that_reports_no_capacity_is_not_full():
+    assert not is_full(DeviceView(0, "/data", "ok", 0, 0))

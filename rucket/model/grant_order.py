@@ -23,7 +23,7 @@ class DeliveryProgress(Record, frozen=True):
         unfinished: For each bucket, the timestamp of the oldest change that has not arrived.
         prerequisites: Maps the timestamp of each of the sender's recent permission changes to the
             timestamp of the last earlier object change in its scope.
-        claimed: The sender's log position when it last reported prerequisites. If its log no longer
+        claimed: The sender's log position when its lane last sent changes. If its log no longer
             has this position, the sender has lost changes.
         is_final: Whether the changes that have not arrived are lost.
         resumed_hlc: If `is_final` is set and the region has returned, a time after its return.

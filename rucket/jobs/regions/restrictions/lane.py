@@ -24,6 +24,7 @@ from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnrea
 from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
+from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
 from rucket.service.geo.compatibility.grants import for_earlier_release
 from rucket.service.geo.permissions.grant_order import (
@@ -52,7 +53,6 @@ if TYPE_CHECKING:
     from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingSummary
     from rucket.model.jobs.holds import Hold
     from rucket.model.messages.region_messages import Batch
-    from rucket.model.records import StreamPosition
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 
@@ -218,7 +218,8 @@ class RestrictionLane:
         sent = await ports.tasks.run_blocking(
             partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
         )
-        claimed = outbox.position if any(queued.values()) else None
+        # The batch comes from the index, which can be far ahead of the lane's position.
+        claimed = await ports.tasks.run_blocking(self._applied) if queued else None
         if claimed is not None and orders_grants and self._lost is None:
             # The other region may store the claim although this process never sees the response.
             outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
@@ -250,6 +251,9 @@ class RestrictionLane:
         unsent = set(changes[sent.change_count :])
         outbox.remove([each for each in queued if each not in unsent])
         return bool(queued)
+
+    def _applied(self) -> StreamPosition:
+        return StreamPosition(*self._ports.index.read(applied_position))
 
     def _report_interval_s(self, report: GrantOrder) -> float:
         if self._reported is None:

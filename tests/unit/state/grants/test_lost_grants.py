@@ -11,6 +11,7 @@ from msgspec import structs
 
 from rucket.jobs.regions.history import history_job
 from rucket.jobs.regions.ports import StreamPorts
+from rucket.jobs.regions.restrictions import outbox
 from rucket.model.buckets.configurations import (
     POLICY,
     PUBLIC_ACCESS_BLOCK,
@@ -160,6 +161,33 @@ async def test_a_grant_stays_pending_if_the_restored_log_has_been_truncated(site
     eu.links["us"].truncate_log()
     await deliver_all(eu, us)
     assert not us.allows("secret")
+
+
+@pytest.mark.parametrize("cause", ["truncated log", "lag"])
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_a_rescanned_grant_is_lost_only_with_its_earlier_changes(
+    sites, monkeypatch, cause, is_restored
+):
+    eu, us = await connected(sites, "eu", "us")
+    link = eu.links["us"]
+    for number in range(150):
+        await eu.put(str(number))
+    restart = take_snapshot(eu) if is_restored else link.restart
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+    if cause == "lag":
+        monkeypatch.setattr(outbox, "LAG_RECORDS_MAX", 100)
+    else:
+        link.truncate_log()
+    await link.run_lane(10)  # A lagging lane has not read as far as the snapshot.
+    assert pending_grants(us.site.index)
+
+    restart()
+    await eu.put("later")
+    await deliver_all(eu, us)
+
+    assert holds(us) == [("changes-lost", "bucket")] * is_restored
+    assert us.allows("other") != is_restored
 
 
 @pytest.mark.parametrize("is_log_truncated", [False, True])

@@ -17,13 +17,14 @@ class SimulatedActivity(IdleTimer):
     """The activity that the processes of a server share. They stay active until `start`.
 
     Attributes:
-        wakeup_count: how often activity has ended an idle period in which a loop was waiting.
+        wakeup_count: how often activity has ended an idle period in which a loop has waited.
     """
 
     def __init__(self, scheduler: Scheduler) -> None:
         super().__init__(lambda: scheduler.now_s, self._wake)
         self._scheduler = scheduler
         self._waiters: list[SimulatedPromise[None]] = []
+        self._has_waited = False
         self.wakeup_count = 0
 
     async def wait_while_idle(self, timeout_s: float) -> None:
@@ -35,6 +36,7 @@ class SimulatedActivity(IdleTimer):
         wait_s = min(timeout_s, SLOW_POLL_S - scheduler.now_s % SLOW_POLL_S)
         timer = scheduler.call_later(wait_s, lambda: waiter.set_result(None))
         self._waiters.append(waiter)
+        self._has_waited = True
         try:
             await waiter
         finally:
@@ -42,6 +44,8 @@ class SimulatedActivity(IdleTimer):
             self._waiters.remove(waiter)
 
     def _wake(self) -> None:
-        self.wakeup_count += any(not each.done() for each in self._waiters)
+        # The list of waiters can be empty, because a slow poll releases all loops at once.
+        self.wakeup_count += self._has_waited
+        self._has_waited = False
         for waiter in self._waiters:
             waiter.set_result(None)

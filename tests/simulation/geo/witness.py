@@ -194,6 +194,8 @@ class RegionWitness(EventWitness):
                 if _is_deleted_elsewhere(here, there, change.name):
                     return True  # The settings of a deleted bucket are dropped on arrival.
                 ours, theirs = _stamps(here, change.name), _stamps(there, change.name)
+                if theirs.get("bucket") == hlc < ours.get("bucket", 0):
+                    return True  # A merge with a later creation has added the stamps here.
                 return self._clashes(change.name, other) or all(
                     theirs.get(what, 0) >= changed_hlc
                     for what, changed_hlc in ours.items()

@@ -31,7 +31,7 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes as comparison
 from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.membership import rejoining
-from rucket.service.geo.permissions import grant_order
+from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import LaneProgress
@@ -198,6 +198,11 @@ def _standalone(region):
     return rejoining._backed_up_region(region.index)
 
 
+async def _finish_backfill(region):
+    await _restore_from(b"us")(region)
+    await restored_region.record_backfill(region.context, "eu", 7)
+
+
 async def _save_lifecycle(region):
     progress = PassProgress(region.context)
     progress._current = Progress(ScanPosition("bucket", ID, "a/1"), 7)
@@ -249,6 +254,12 @@ KINDS_OF_NOTES = (
     Kind("geo/eu", "state", lambda r: StreamStatus(r.ports).commit(), _stream_status),
     Kind("geo/eu", "filling", _start_sync, _stream_status),
     Kind("geo/eu", "withheld", _withhold, _withheld_version),
+    Kind(
+        "geo/eu",
+        "backfilled",
+        _finish_backfill,
+        lambda r: restored_region.awaits_backfill(r.index, "eu"),
+    ),
     Kind("geo/eu", "told", _report_sent, lambda r: watermarks.replicated_by_all(r.index, ["eu"])),
     Kind(
         "geo/eu",

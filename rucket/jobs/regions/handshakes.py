@@ -9,6 +9,7 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
+from rucket.service.geo.permissions.restored_region import record_backfill
 from rucket.service.geo.progress.stream_notes import (
     SENT,
     TARGETS,
@@ -87,6 +88,7 @@ class Handshakes:
         if abs(ahead_ms - self.ahead_ms) > _CLOCK_SKEW_NOISE_MS:
             self.ahead_ms = ahead_ms
         if has_reported_progress(received, handshake, local_name):
+            await record_backfill(self._ports.gateway, name, self.peer_version)
             await self._record_sent(handshake.told)
         await self._record_iam_support()
         await self._record_target_progress()

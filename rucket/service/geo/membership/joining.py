@@ -18,6 +18,7 @@ from rucket.service.geo.membership.unrecorded_changes import (
     record_bucket_settings,
     record_deleted_keys,
 )
+from rucket.service.geo.permissions.restored_region import expect_backfills
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.registers import RegisterKind, find_register
@@ -85,6 +86,7 @@ async def _join(context: ServiceContext) -> None:
         # An earlier release did not mark every store that it restored from a region's backup.
         await record_bucket_settings(context)
         await record_deleted_keys(context)
+    await expect_backfills(context)
     commit_id = new_commit_id(context)
     committed(await context.commits.commit(JoinRegions(commit_id, context.settings.region)))
 

@@ -17,6 +17,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison import notes as comparison_notes
+from rucket.service.geo.permissions.restored_region import NO_PROGRESS, awaits_backfill
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
@@ -119,6 +120,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
             return False
         # Only the lane checks that its region still has the changes for which grants wait.
         may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
+        is_outdated = awaits_backfill(snapshot, region)
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
     elif stored is not None and order.lost and order.lost == stored.claimed:
@@ -126,10 +128,11 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         await comparison_notes.commit_notes(context, *comparison_notes.loss_notes(context))
         # The clock of the returning region may be behind, but no reported grant is newer.
         stored = await _record_loss(context, region, stored, max(order.resumed_hlc, order.lost.hlc))
-    is_reliable = received is not None and received.sequence_number >= order.confirmed_number
-    basis = order.progress if is_reliable and may_advance else stored
-    if basis is None:
-        return False
+    if stored is None and received is None and not is_outdated:
+        return False  # A new region has no outdated objects.
+    has_confirmed = received is not None and received.sequence_number >= order.confirmed_number
+    is_reliable = has_confirmed and not is_outdated
+    basis = order.progress if is_reliable and may_advance else stored or NO_PROGRESS
     # A change can also arrive after its report, for example if its bucket had to be deleted first.
     earlier = {} if stored is None else stored.prerequisites
     kept = dict(sorted(earlier.items())[-_PREREQUISITES_KEPT_MAX:])

@@ -11,7 +11,7 @@ from rucket.model.grant_order import PendingSummary  # noqa: TC001 -- msgspec re
 from rucket.model.records import Hlc, Record, StreamPosition
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.region_support import REGION_STREAM_PREFIX
-from rucket.state.notes import Note, packed, unsigned
+from rucket.state.notes import RAW, Note, packed, unsigned
 
 STREAM_PREFIX: Final = REGION_STREAM_PREFIX
 STREAMS: Final = STREAM_PREFIX + "*"
@@ -71,3 +71,6 @@ TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
 
 WITHHELD: Final = Note(STREAMS, b"withheld", unsigned(2), None)
 """The other region's cluster version when entities were first withheld from it."""
+
+BACKFILLED: Final = Note(STREAMS, b"backfilled", RAW, None)
+"""Exists in a restored region once the other region's first full sync has ended."""

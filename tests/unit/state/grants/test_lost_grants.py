@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from rucket.jobs.regions.history import history_job
 from rucket.jobs.regions.ports import StreamPorts
 from rucket.jobs.regions.restrictions import outbox
 from rucket.model.buckets.configurations import (
@@ -24,47 +23,13 @@ from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
 from rucket.service.geo.comparison.notes import LOSS, TRIGGER
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
-from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.s3 import buckets
 from rucket.service.sessions.delegations import delegated_access
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants, relayed_grants
-from rucket.state.outcomes import RecentOutcomes
 from tests.unit.jobs.regions.restrictions.lanes import acl, connected, deliver_all, public, remove
 from tests.unit.state.grants.accounts import ADA, Account, listing
-
-
-def take_snapshot(region):
-    """Returns a function that puts the region back into its current state."""
-    site = region.site
-    index, count = copy.deepcopy(vars(site.index)), len(site._log.entries)
-    lists = {name: list(getattr(site._log, name)) for name in ("applied", "effective")}
-    positions = dict(site._positions)
-
-    def restore():
-        vars(site.index).update(index)
-        vars(site._log).update(lists)
-        del site._log.entries[count:]
-        site._log._sequence_number = count
-        site._log._recent = site.index.read(RecentOutcomes)
-        site._positions = positions
-        for link in region.links.values():
-            link.restart()
-
-    return restore
-
-
-async def publish_without_secret(eu):
-    await eu.delete("secret")
-    await eu.configure(POLICY, public(""))
-    await eu.links["us"].run_lane()
-
-
-def holds(region):
-    return [
-        (each.reason, each.scope)
-        for each in history_job(region.site.gateway, OldStateGuard(region.site.gateway), 0).holds()
-    ]
+from tests.unit.state.grants.losses import holds, publish_without_secret, take_snapshot
 
 
 @pytest.mark.thorough

@@ -63,6 +63,10 @@ async def _release_set_aside(deployment, writes):
     """Repairs the consumers. Their rejected events must then arrive, in order per key."""
     for region in deployment.regions.values():
         region.outside.bad_keys.clear()
+        region.outside.failure_rate = 0.0
+    # The failure of an attempt that is still running would replace the requested time of the retry.
+    await deployment.sleep(1.0)
+    for region in deployment.regions.values():
         await _retry_events(region)
     await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
     for region in deployment.regions.values():

@@ -99,7 +99,8 @@ async def _until_space_returns(deployment, region):
             for blob_id, paths in sorted(stored_blobs(node).items()):
                 # A segment cannot be compacted for as long as its writer holds the lock.
                 is_open = node.machine.device.names.find(paths[0]).locked_by is not None
-                if blob_id in unreferenced and not is_open:
+                is_unwritable = paths[0].startswith(tuple(node.device_faults))
+                if blob_id in unreferenced and not is_open and not is_unwritable:
                     copies[blob_id].append(f"{node.prefix}disk:{paths[0]}")
         for blob_id, paths in copies.items():
             # A replica outside the write quorum may arrive after the deletion, and is an orphan.

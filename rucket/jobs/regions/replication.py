@@ -425,12 +425,17 @@ class RegionStream:
         return has_scanned or has_advanced
 
     async def _relay_removals(self, changes: Sequence[Change], position: StreamPosition) -> None:
-        """Sends the tombstones from third regions that bucket deletions in `changes` rely on."""
-        regions = self._ports.gateway.settings.other_regions
-        if len(regions) > 1 and any(isinstance(change, BucketChange) for change in changes):
-            pages = relayed_removals(self._ports.index, changes, self._ports.other.name, regions)
+        """Sends the stored tombstones that bucket deletions in `changes` rely on."""
+        ports, full_sync = self._ports, self._connection.full_sync
+        regions = ports.gateway.settings.other_regions
+        sends_all = full_sync is not None and not full_sync.knows_removals
+        may_lack_tombstones = sends_all or len(regions) > 1
+        if may_lack_tombstones and any(isinstance(change, BucketChange) for change in changes):
+            pages = relayed_removals(
+                ports.index, changes, ports.other.name, regions, sends_all=sends_all
+            )
             while (page := await self._tasks.run_blocking(lambda: next(pages, None))) is not None:
-                await self._enqueue(page, position)
+                await self._enqueue(page, position, is_scan=sends_all)
                 while self._connection.queue.is_full:
                     await self._link.wait(_POLL_INTERVAL_S)
                     self._link.check()
@@ -487,14 +492,20 @@ class RegionStream:
         """Returns the changes to send. Every list of changes passes here, in order."""
         return await self._moves.prepare(await self._withholding.filter(changes), is_scan=is_scan)
 
-    async def _enqueue(self, changes: Sequence[Change], position: StreamPosition) -> None:
-        """Queues the changes of the log records after `position`."""
+    async def _enqueue(
+        self, changes: Sequence[Change], position: StreamPosition, *, is_scan: bool = False
+    ) -> None:
+        """Queues the changes of the log records after `position`.
+
+        Args:
+            is_scan: Whether the changes are stored rows that must precede those records.
+        """
         is_announced = False
         has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
         if has_settings:
             is_announced = await self._link.wait_for_lane() and self._link.orders_grants
         try:
-            prepared = await self._prepare(changes, is_scan=False)
+            prepared = await self._prepare(changes, is_scan=is_scan)
         except (RegionRejectedError, RegionUnreachableError) as error:
             self._link.fail(error, changes, is_scan=False)
             self._failed_number = max(self._failed_number, position.sequence_number + 1)

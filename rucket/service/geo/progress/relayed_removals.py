@@ -1,8 +1,8 @@
-"""Finds the deletions from third regions that must precede the deletion of a bucket.
+"""Finds the deletions that must precede the deletion of a bucket, but are not sent from the log.
 
 A region normally sends only its own changes. However, a third region may have emptied the bucket.
 If the bucket's deletion overtook that region's tombstones, the receiver would find objects in the
-bucket and restore it everywhere.
+bucket and restore it everywhere. The same applies to tombstones that a full sync has yet to send.
 """
 
 from __future__ import annotations
@@ -26,9 +26,18 @@ _ROWS_PER_PAGE: Final = 1000
 
 
 def relayed_removals(
-    index: IndexReader, changes: Sequence[Change], receiver: str, other_regions: Sequence[str]
+    index: IndexReader,
+    changes: Sequence[Change],
+    receiver: str,
+    other_regions: Sequence[str],
+    *,
+    sends_all: bool,
 ) -> Iterator[list[Change]]:
-    """Yields pages of removals to send before `changes`. Reading a page blocks."""
+    """Yields pages of removals to send before `changes`. Reading a page blocks.
+
+    Args:
+        sends_all: Whether the receiver may lack any tombstone, whichever region wrote it.
+    """
     third_regions = set(other_regions) - {receiver}
     with index.snapshot() as snapshot:
         delivered_hlc = replicated_by_all(snapshot, other_regions)
@@ -49,7 +58,8 @@ def relayed_removals(
             yield [
                 RemovalChange(0, *decode_history_key(row_key))
                 for row_key, tombstone in tombstones
-                if tombstone.region in third_regions and deletion_hlc(tombstone) > delivered_hlc
+                if sends_all
+                or (tombstone.region in third_regions and deletion_hlc(tombstone) > delivered_hlc)
             ]
 
 

@@ -275,3 +275,27 @@ async def test_a_full_sync_sends_no_bucket_deletion_before_the_tombstones_of_its
         kinds = list(map(type, pair.peer.others))
         assert kinds[:3] == [SentBucket, SentRemoval, SentBucket]
         assert await pair.claims_no_lag()
+
+
+@pytest.mark.parametrize("stage", ["USERS", "ACCESS_KEYS", "TOMBSTONES"])
+async def test_a_bucket_deletion_follows_the_tombstones_that_have_left_the_log(monkeypatch, stage):
+    scan = FullSync.next
+
+    async with synced_pair() as pair:
+
+        def delete_and_scan(full_sync, index):
+            if full_sync.stage.name == stage and pair.objects.pop("key", None):
+                pair.apply(DeleteBucket, 1, "bucket", region="us")
+            return scan(full_sync, index)
+
+        pair.put("key")
+        await pair.run()
+        pair.peer.others.clear()
+        pair.apply(DeleteObject, 1, "key", bucket_name="bucket", region="us")
+        pair.truncate_log()
+        monkeypatch.setattr(FullSync, "next", delete_and_scan)
+        await pair.run()
+
+        kinds = list(map(type, pair.peer.others))
+        assert kinds.index(SentRemoval) < kinds.index(SentBucket)
+        assert await pair.claims_no_lag()

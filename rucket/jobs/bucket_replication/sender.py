@@ -248,7 +248,7 @@ async def run_all(sender: Sender, operations: Iterable[Callable[[], Awaitable[No
             raised after all running tasks have finished.
     """
     waiting = deque(operations)
-    errors: list[TargetUnavailableError] = []
+    errors: list[Exception] = []
 
     async def worker() -> None:
         while waiting and all(isinstance(error, TargetFailedError) for error in errors):
@@ -256,6 +256,8 @@ async def run_all(sender: Sender, operations: Iterable[Callable[[], Awaitable[No
                 await waiting.popleft()()
             except TargetUnavailableError as error:
                 errors.append(error)
+            except Exception as error:  # noqa: BLE001 -- re-raised after all workers finish
+                errors.insert(0, error)  # The target's failure must not hide a local failure.
 
     tasks = [
         sender.context.tasks.spawn(worker(), "replicate")

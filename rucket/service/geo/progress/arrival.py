@@ -43,11 +43,13 @@ def arrival_status(
     ``COMPLETED``. A version written in another region has the status ``REPLICA``. The result is
     None without multi-region replication.
     """
-    if not settings.other_regions or not joined_region_name(snapshot):
+    if not settings.other_regions:
         return None
     if metadata.home_region not in ("", settings.region):
         # The local streams prove nothing about this version, even if its region has been removed.
         return REPLICA.upper()
+    if not joined_region_name(snapshot):
+        return PENDING
     if REPLICATION in bucket.configurations and metadata.history and metadata.history.changed:
         reports = [replicated_to_targets(snapshot, region) for region in settings.other_regions]
         if awaits_tag_replication(snapshot, bucket, key, metadata, reports):

@@ -322,6 +322,16 @@ async def test_a_version_says_whether_it_has_arrived() -> None:
     assert seen == [waits, is_there, is_there, waits, waits, is_there]
 
 
+def test_a_version_is_pending_until_its_region_has_joined():
+    ports = _Ports()
+    ports.put("key")
+    settings = replace(SETTINGS, other_regions=(ports.name,))
+
+    with ports.log.index.snapshot() as snapshot:
+        bucket, found = find_bucket(snapshot, "bucket"), find_object(snapshot, 1, "key")
+        assert arrival_status(snapshot, settings, bucket, "key", found) == "PENDING"
+
+
 class _UpgradingPorts(_Ports):
     """Its other region reports a cluster version.
 

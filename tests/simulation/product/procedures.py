@@ -9,6 +9,7 @@ from rucket.model.errors import CommitUnknownError
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.product import claims, database_faults, liveness
+from tests.simulation.product.disks import stored_blobs
 from tests.simulation.product.plan import PLAIN, Feature
 from tests.simulation.product.region import SPARE_DEVICE, Region, key_settings
 from tests.simulator.breakable_disk import Fault
@@ -32,12 +33,31 @@ async def drain_device(deployment, region):
     node.start_drain(SPARE_DEVICE)
     if deployment.random.random() < 0.3:
         node.device_faults.setdefault(SPARE_DEVICE, Fault.READ_ONLY)
-    is_drained = partial(claims.is_drained, deployment, region, node, SPARE_DEVICE)
-    await deployment.until(is_drained, f"the drain in {region.name}")
+    is_drained = False
+
+    def has_ended():
+        nonlocal is_drained
+        is_drained = claims.is_drained(deployment, region, node, SPARE_DEVICE)
+        return is_drained or _has_damaged_hidden_version(region, node)
+
+    await deployment.until(has_ended, f"the drain in {region.name}")
+    if not is_drained:
+        return
     node.destroy_device(SPARE_DEVICE)
     if region.cluster:
         region.cluster.checker.inventories[node.name].lose(f"{SPARE_DEVICE}/")
     await claims.read_all(deployment, region)
+
+
+def _has_damaged_hidden_version(region, node):
+    """Whether the spare device has a damaged blob that is neither refetched nor deletable."""
+    contents = region.contents
+    if not (region.lost_blobs and contents.hidden):
+        return False
+    listed = set().union(*contents.blob_ids().values())
+    damaged = (region.lost_blobs & contents.referenced_blobs()) - listed
+    stored = stored_blobs(node)
+    return any(path.startswith(SPARE_DEVICE) for each in damaged for path in stored.get(each, ()))
 
 
 async def stop_node(deployment, region):

@@ -9,7 +9,6 @@ from rucket.model.errors import CommitUnknownError
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.product import claims, database_faults, liveness
-from tests.simulation.product.disks import stored_blobs
 from tests.simulation.product.plan import PLAIN, Feature
 from tests.simulation.product.region import SPARE_DEVICE, Region, key_settings
 from tests.simulator.breakable_disk import Fault
@@ -56,8 +55,8 @@ def _has_damaged_hidden_version(region, node):
         return False
     listed = set().union(*contents.blob_ids().values())
     damaged = (region.lost_blobs & contents.referenced_blobs()) - listed
-    stored = stored_blobs(node)
-    return any(path.startswith(SPARE_DEVICE) for each in damaged for path in stored.get(each, ()))
+    paths = [it for it in node.machine.device.names.all() if it.startswith(f"{SPARE_DEVICE}/files")]
+    return any(each.hex() in path for each in damaged for path in paths)
 
 
 async def stop_node(deployment, region):

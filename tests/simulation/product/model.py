@@ -120,6 +120,7 @@ class Model:
         self._versions = defaultdict(list)
         self.holders = defaultdict(list)
         self._expiration_markers = set()
+        self._late_arrivals = set()
 
     def fork(self, versions, region):
         """Returns a model for a restored backup, in which no later change of the rules applies."""
@@ -209,6 +210,8 @@ class Model:
                 region.expired_alone.remove(version)
             elif version in region.removed and not self.may_return(version):
                 raise ResurrectionError(f"{version} has returned to {region.name}")
+            if version in self.deleted and self._is_being_written(version):
+                self._late_arrivals.add((region, version))
             self.holders[version].append(region)
             if version not in self.origins:
                 self._add(region, version)
@@ -267,7 +270,15 @@ class Model:
             if is_expired and not self._is_due(version, "expiration_days", version.created_s):
                 raise VersionLostError(f"{version} expired in {region.name}, but was not due")
 
+    def _is_being_written(self, version):
+        return any(
+            each.write_id == version.write_id and each.acknowledged_s == math.inf
+            for each in self._requests[version.path]
+        )
+
     def _check_move(self, region, version):
+        if (region, version) in self._late_arrivals:
+            return  # The manual admits that a move can overtake an unfinished write.
         requests = self._requests[version.path]
         moves = [each for each in requests if each.is_move and each.source == version.path]
         copies = [

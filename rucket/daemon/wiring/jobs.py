@@ -43,8 +43,8 @@ from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.metrics.job_metrics import AccessLogMetrics, GarbageMetrics
 from rucket.ports.tasks import next_poll
-from rucket.service.geo.membership.rejoining import records_changes
 from rucket.service.suspect_blobs import SuspectQueue
+from rucket.state.regions.restore_notes import records_changes
 from rucket.store.access_log_spool import AccessLogSpool
 from rucket.store.log_cursors import LogCursors
 

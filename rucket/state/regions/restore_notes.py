@@ -11,6 +11,9 @@ from rucket.state.rows import JOINED_REGION_NAME
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
+JOINED_AS: Final = "restoring"
+"""The region name of a store while a backup is being restored into it."""
+
 REJOIN_STREAM: Final = "rejoin"
 
 REJOIN_DEADLINE: Final = Note(REJOIN_STREAM, b"deadline", unsigned(8), 0)
@@ -29,6 +32,17 @@ FIRST_PEERS: Final = Note(REJOIN_STREAM, b"empty", TEXT, "")
 def is_restored_region(snapshot: Snapshot) -> bool:
     """Returns whether this store was restored from a backup with signs of replication."""
     return REJOIN_DEADLINE.exists(snapshot)
+
+
+def stored_region_name(snapshot: Snapshot) -> str:
+    """Returns the name under which this store has joined other regions, or an empty string."""
+    name = (snapshot.get(Table.META, JOINED_REGION_NAME) or b"").decode()
+    return "" if name == JOINED_AS else name
+
+
+def records_changes(snapshot: Snapshot) -> bool:
+    """Returns whether this store keeps timestamps and tombstones even without `[geo]`."""
+    return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
 
 
 def is_recorded_restore(snapshot: Snapshot) -> bool:

@@ -29,33 +29,19 @@ from rucket.state.regions.restore_notes import (
     STANDALONE,
     is_restored_region,
     may_rejoin,
+    stored_region_name,
 )
 from rucket.state.rows import JOINED_REGION_NAME, next_bucket_id
-from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.service.context import ServiceContext
 
-JOINED_AS: Final = "restoring"
-"""The region name of a store while a backup is being restored into it."""
-
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
 """How long a restored store is expected to rejoin, if it may never have had peers."""
 
 _NO_DEADLINE_MS: Final = 2**63
-
-
-def stored_region_name(snapshot: Snapshot) -> str:
-    """Returns the name under which this store has joined other regions, or an empty string."""
-    name = joined_region_name(snapshot)
-    return "" if name == JOINED_AS else name
-
-
-def records_changes(snapshot: Snapshot) -> bool:
-    """Returns whether this store keeps timestamps and tombstones even without `[geo]`."""
-    return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
 
 
 def origin_of(snapshot: Snapshot, region: str) -> str | None:

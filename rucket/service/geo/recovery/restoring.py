@@ -36,7 +36,7 @@ from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
 from rucket.service.commits import committed, new_commit_id, store_notes
-from rucket.service.geo.membership.rejoining import JOINED_AS, record_origin
+from rucket.service.geo.membership.rejoining import record_origin
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.receiving.incoming import IncomingChanges, upload_name
@@ -52,6 +52,7 @@ from rucket.state.commands import (
 )
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.notes import Note, packed
+from rucket.state.regions.restore_notes import JOINED_AS
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.set_aside import totals_by_target

@@ -22,7 +22,6 @@ from rucket.model.feature_versions import MOVES_VERSION
 from rucket.model.records import Move, VersionName
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
-from rucket.service.geo.membership.rejoining import records_changes
 from rucket.service.geo.requests.global_moves import prepare_global_move
 from rucket.service.index_prefetch import look_up_rows, read_index
 from rucket.service.s3.buckets import existing_bucket
@@ -35,6 +34,7 @@ from rucket.service.s3.rewriting import Rewrite, commit_rewrite, concurrent_chan
 from rucket.service.s3.versions import written_version_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import WriteCondition
+from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
 from rucket.state.versions.moves import former_name

@@ -13,10 +13,11 @@ from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket
 from rucket.service.geo.membership.former_peers import record_removal_of_peers
 from rucket.service.geo.membership.joining import join_if_new
-from rucket.service.geo.membership.rejoining import DetachedCommits, records_changes
+from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.changes import VersionChange
+from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import find_access_key, find_bucket, find_object, find_user
 from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import name_of

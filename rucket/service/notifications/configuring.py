@@ -38,8 +38,8 @@ async def put_notifications(
         await await_startup_version(context)
         stored = encode_configuration(check_notifications(context, bucket, configuration))
         await buckets.put_configuration(context, bucket, NOTIFICATION, stored)
-    elif NOTIFICATION in bucket.configurations:
-        await buckets.put_configuration(context, bucket, NOTIFICATION, None)
+    else:
+        await buckets.delete_configuration(context, bucket, NOTIFICATION)
 
 
 def check_notifications(

@@ -50,6 +50,7 @@ from rucket.state.commands import (
     PutBucketVersioning,
 )
 from rucket.state.grants.lost_grants import has_lost_grant
+from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
@@ -268,9 +269,9 @@ async def put_configuration(
 
 
 async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:
-    """Deletes a document. Deleting a missing document only confirms a lost grant, if any."""
+    """Deletes a document. A missing document counts too, because another region may have it."""
     if name in bucket.configurations or context.index.read(
-        lambda snapshot: has_lost_grant(snapshot, bucket, name)
+        lambda snapshot: records_changes(snapshot) or has_lost_grant(snapshot, bucket, name)
     ):
         await put_configuration(context, bucket, name, None)
 

@@ -234,6 +234,8 @@ def may_replace_stricter(bucket: BucketInfo, name: str) -> bool:
         return not revokes_document(bucket, name)
     if name in (documents.LOGGING, REPLICATION):
         return name in bucket.configurations
+    if name == documents.TAGGING:  # A Deny statement may depend on another region's tags.
+        return name not in bucket.configurations
     if name == documents.PUBLIC_ACCESS_BLOCK:
         block = documents.find_configuration(bucket, name, documents.PublicAccessBlock)
         return block is None or not all(msgspec.structs.astuple(block))

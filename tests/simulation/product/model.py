@@ -273,7 +273,7 @@ class Model:
                 raise VersionLostError(f"{version} expired in {region.name}, but was not due")
 
     def _is_unfinished_global_write(self, version):
-        return version.path.split("/")[1] in self.global_buckets and any(
+        return version.bucket in self.global_buckets and any(
             each.write_id == version.write_id and each.acknowledged_s == math.inf
             for each in self._requests[version.path]
         )

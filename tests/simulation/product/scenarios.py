@@ -576,6 +576,18 @@ async def move_out_of_a_global_bucket(deployment, workload):
 
 
 @_scenario((1, 1))
+async def deletion_of_a_rule_that_has_not_arrived(deployment, workload):
+    home, other = deployment.regions.values()
+    deployment.ways.cut |= {(home.name, other.name), (other.name, home.name)}
+    await workload.set_rules(home, PLAIN, Rules(expiration_days=2))
+    await deployment.sleep(1)
+    await workload.set_rules(other, PLAIN, Rules())
+    await _fill(workload, other, PLAIN, 2)
+    deployment.ways.cut.clear()
+    await deployment.sleep(5)
+
+
+@_scenario((1, 1))
 async def boot_with_a_clock_in_the_future(deployment, workload):
     home, other = deployment.regions.values()
     await workload.set_rules(home, PLAIN, Rules(expiration_days=1000))

@@ -1,0 +1,72 @@
+"""A client deletes a bucket setting that has not arrived from another region yet."""
+
+from dataclasses import replace
+
+import pytest
+
+from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.notifications import NOTIFICATION, NotificationConfiguration
+from rucket.model.buckets.replication import REPLICATION
+from rucket.service.geo.membership.rejoining import DetachedCommits
+from rucket.service.notifications.configuring import put_notifications
+from rucket.service.s3.buckets import delete_configuration
+from rucket.state.rows import applied_position
+from tests.unit.jobs.regions.restrictions.lanes import Region, connected, deliver_all, public
+
+
+async def delete(region, name):
+    if name == NOTIFICATION:
+        await put_notifications(region.site.gateway, region.bucket(), NotificationConfiguration())
+    else:
+        await delete_configuration(region.site.gateway, region.bucket(), name)
+
+
+async def regions_that_keep(sites, name):
+    regions = eu, us, _ = await connected(sites, "eu", "us", "ap")
+    await eu.configure(name, public("") if name == documents.POLICY else b"{}")
+    us.site.gateway.clock.now_ms += 1000
+    await delete(us, name)
+    await deliver_all(*regions)
+    return [each.name for each in regions if name in each.bucket().configurations]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *(documents.LIFECYCLE, documents.POLICY, documents.CORS, documents.WEBSITE),
+        *(NOTIFICATION, REPLICATION),
+    ],
+)
+async def test_the_deletion_wins_over_an_earlier_rule(sites, name):
+    assert await regions_that_keep(sites, name) == []
+
+
+@pytest.mark.parametrize(
+    "name", [documents.PUBLIC_ACCESS_BLOCK, documents.OWNERSHIP, documents.TAGGING]
+)
+async def test_the_deletion_does_not_lift_an_earlier_restriction(sites, name):
+    assert await regions_that_keep(sites, name) == ["eu", "us", "ap"]
+
+
+async def test_a_restored_region_records_the_deletion_before_it_rejoins(sites):
+    eu, us = await connected(sites, "eu", "us")
+    site = await sites.add()
+    site.gateway = replace(site.gateway, commits=DetachedCommits(site._log, site.index, "us"))
+    await site.restore(us.site)
+    await eu.configure(documents.POLICY, public(""))
+    site.gateway.clock.now_ms += 1000
+
+    await delete(Region(site, "us", []), documents.POLICY)
+    await site.sync_fully(eu.site)
+
+    assert not eu.allows("secret")
+
+
+async def test_a_store_without_regions_commits_nothing(sites):
+    alone = Region(await sites.add(), "eu", [])
+    await alone.create()
+    position = applied_position(alone.site.index)
+
+    await delete(alone, documents.LIFECYCLE)
+
+    assert applied_position(alone.site.index) == position

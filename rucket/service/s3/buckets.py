@@ -50,6 +50,7 @@ from rucket.state.commands import (
     PutBucketVersioning,
 )
 from rucket.state.grants.lost_grants import has_lost_grant
+from rucket.state.grants.pending_grants import grants_replacing
 from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
@@ -382,4 +383,6 @@ def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> b
         return False
     if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
         return False
+    if document is None and grants_replacing(snapshot, bucket, name):
+        return True  # The deletion may lift a Deny, and a commit would release that grant early.
     return may_replace_stricter(bucket, name)

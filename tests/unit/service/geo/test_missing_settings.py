@@ -11,7 +11,7 @@ from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.service.notifications.configuring import put_notifications
 from rucket.service.s3.buckets import delete_configuration
 from rucket.state.rows import applied_position
-from tests.unit.jobs.regions.restrictions.lanes import Region, connected, deliver_all, public
+from tests.unit.jobs.regions.restrictions.lanes import Region, acl, connected, deliver_all, public
 
 
 async def delete(region, name):
@@ -46,6 +46,25 @@ async def test_the_deletion_wins_over_an_earlier_rule(sites, name):
 )
 async def test_the_deletion_does_not_lift_an_earlier_restriction(sites, name):
     assert await regions_that_keep(sites, name) == ["eu", "us", "ap"]
+
+
+async def test_a_repeated_deletion_does_not_release_a_pending_grant(sites):
+    eu, us = await connected(sites, "eu", "us")
+    await eu.configure(documents.POLICY, public("").replace(b"Allow", b"Deny"))
+    await eu.put("other")
+    for key in ("secret", "other"):
+        await eu.change(key, acl=acl("public-read"))
+    await deliver_all(eu, us)
+    await eu.delete("secret")
+    await delete(eu, documents.POLICY)
+    await eu.links["us"].run_lane()
+    assert documents.POLICY not in us.bucket().configurations
+
+    await delete(us, documents.POLICY)
+
+    assert not us.allows("secret")
+    await deliver_all(eu, us)
+    assert us.allows("other")
 
 
 async def test_a_restored_region_records_the_deletion_before_it_rejoins(sites):

@@ -49,21 +49,22 @@ def _position(snapshot, sender):
     return snapshot and stream_position(snapshot, RECEIVED_PREFIX + sender.name)
 
 
-def _has_received(contents, version):
+def _has_received(model, contents, version):
     if version.is_null and not version.write_id:  # A marker that loses a conflict leaves no trace.
-        return any(
+        return model.is_deleted_later_in(contents, version) or any(
             it.path == version.path and it.is_null and it >= version for it in contents.added
         )
     return version in contents.added
 
 
 def _unreplicated(deployment, peers, versions, deletions=()):
+    model = deployment.model
     for peer in (each for each in peers if not each.is_destroyed):
         for version in sorted(versions):
-            if not (version in deployment.model.deleted or _has_received(peer.contents, version)):
+            if not (version in model.deleted or _has_received(model, peer.contents, version)):
                 yield f"{peer.name} lacks {version}"
         for version in sorted(peer.contents.versions.intersection(deletions)):
-            if not deployment.model.may_return(version):
+            if not model.may_return(version):
                 yield f"{peer.name} still has {version}"
 
 

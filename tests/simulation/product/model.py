@@ -307,6 +307,15 @@ class Model:
             if each.region is region
         )
 
+    def is_deleted_later_in(self, region, version):
+        """Whether a client of this region has deleted the version's ID since its creation."""
+        return any(
+            each.version_id == version.version_id
+            and each.acknowledged_s > version.created_s - self.skew_s
+            for each in self._requests[version.path]
+            if each.region is region
+        )
+
     def _is_deleted_by_id(self, version):
         requests = self._requests[version.path]
         is_discarded = (version.path, version.version_id) in self._discarded

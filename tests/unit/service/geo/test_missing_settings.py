@@ -5,12 +5,15 @@ from dataclasses import replace
 import pytest
 
 from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.declared_items import DeclaredItems
 from rucket.model.buckets.notifications import NOTIFICATION, NotificationConfiguration
 from rucket.model.buckets.replication import REPLICATION
+from rucket.model.errors import InvalidBucketState
 from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.service.notifications.configuring import put_notifications
 from rucket.service.s3.buckets import delete_configuration
 from rucket.state.rows import applied_position
+from tests.unit.fakes import ROOT
 from tests.unit.jobs.regions.restrictions.lanes import Region, acl, connected, deliver_all, public
 
 
@@ -79,6 +82,24 @@ async def test_a_restored_region_records_the_deletion_before_it_rejoins(sites):
     await site.sync_fully(eu.site)
 
     assert not eu.allows("secret")
+
+
+async def test_a_declared_setting_cannot_be_deleted_before_it_arrives(sites):
+    eu, us = await connected(sites, "eu", "us")
+    settings = replace(
+        us.site.gateway.settings,
+        declared=DeclaredItems({"bucket": frozenset({documents.CORS})}),
+        users=(replace(ROOT, canonical_id=us.bucket().owner_id),),
+    )
+    us.site.gateway = replace(us.site.gateway, settings=settings)
+    await eu.configure(documents.CORS, b"{}")
+    us.site.gateway.clock.now_ms += 1000
+
+    with pytest.raises(InvalidBucketState, match="declared"):
+        await delete(us, documents.CORS)
+
+    await deliver_all(eu, us)
+    assert documents.CORS in us.bucket().configurations
 
 
 async def test_a_store_without_regions_commits_nothing(sites):

@@ -8,24 +8,30 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from rucket.model.grant_order import EARLIER_ACCESS, PendingChanges
 from rucket.model.messages.region_messages import SentAccessKey, SentEntity, SentUser
+from rucket.ports.index import read_ahead
+from rucket.state.grants.lost_grants import document_timestamps
 from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.rows import applied_position, find_bucket
+from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState
     from rucket.ports.index import Snapshot
+    from rucket.state.grants.pending_grants import AwaitedChange, PendingGrant
 
 PAGE_SIZE: Final = 500
 
 
 def pending_changes(
     snapshot: Snapshot,
-    buckets: Iterable[BucketState],
+    buckets: Collection[BucketState],
     changes: Iterable[SentChange],
     *,
     page_from_hlc: int | None = None,
@@ -43,9 +49,12 @@ def pending_changes(
     timestamps = _timestamps_in(snapshot, buckets, changes)
     if not timestamps and page_from_hlc is None:
         return None
-    awaited = [each for grant in pending_grants(snapshot).values() for each in grant.awaited]
-    if not awaited:
+    if not (grants := pending_grants(snapshot).values()):
         return None
+    if page_from_hlc is not None:  # A page that omitted a timestamp would release its grant.
+        names = read_ahead(snapshot, sorted({each.bucket for each in grants} - {""}), bucket_state)
+        buckets = [state for name in names if (state := bucket_state(snapshot, name))]
+    awaited = _with_repetitions(grants, buckets)
     lost = {each.hlc for each in awaited if each.is_lost}
     waiting = {each.hlc for each in awaited if each.region or is_backup} - lost
     direct = {hlc for (hlc, _), each in relayed_grants(snapshot).items() if not each.is_indirect}
@@ -60,6 +69,26 @@ def pending_changes(
         return None
     read_hlc = applied_position(snapshot)[1]
     return PendingChanges(read_hlc, listed[0], listed[1], listed[2], page_from_hlc or 0, next_hlc)
+
+
+def _with_repetitions(
+    grants: Collection[PendingGrant], buckets: Iterable[BucketState]
+) -> list[AwaitedChange]:
+    """Returns the awaited changes, and adds the later timestamps that they have in `buckets`.
+
+    A document that is stored again gets a new timestamp, which is all that a receiver sees.
+    Lost changes are exempt, because storing the document again confirms their grant.
+    """
+    awaited = [each for grant in grants for each in grant.awaited]
+    known = {each.hlc for each in awaited}
+    states = {state.name: state for state in buckets}
+    return awaited + [
+        msgspec.structs.replace(each, hlc=hlc)
+        for grant in grants
+        for hlc in document_timestamps(states.get(grant.bucket), grant.documents) - known
+        for each in grant.awaited
+        if hlc > each.hlc and not each.is_lost
+    ]
 
 
 def _timestamps_in(

@@ -276,6 +276,45 @@ async def test_an_empty_region_inherits_a_lost_grant(sites, is_backup):
     assert not holds(new)
 
 
+@pytest.mark.parametrize("is_backup", [False, True])
+async def test_an_empty_region_inherits_a_pending_grant_that_was_stored_twice(sites, is_backup):
+    eu, us = await connected(sites, "eu", "us")
+    await eu.configure(POLICY, public("").replace(b"Allow", b"Deny"))
+    await eu.change("secret", acl=acl("public-read"))
+    await deliver_all(eu, us)
+    await eu.delete("secret")
+    narrower = public("other").replace(b"Allow", b"Deny")
+    for _ in range(2):
+        await buckets.put_configuration(eu.site.gateway, eu.bucket(), POLICY, narrower)
+        await eu.links["us"].run_lane()
+    new = copy.copy(us)
+    new.site = await sites.add("" if is_backup else "new")
+
+    await (new.site.restore(us.site) if is_backup else us.site.sync_fully(new.site))
+
+    assert new.version("secret")
+    assert not new.allows("secret")
+
+
+async def test_a_relayed_grant_that_was_stored_twice_is_released(sites):
+    regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
+    await publish_without_secret(eu)
+    await eu.configure(POLICY, public(""))
+    await eu.links["us"].run_lane()
+    await us.site.sync_fully(ap.site)
+    await us.links["ap"].run_lane()
+    assert len(relayed_grants(ap.site.index)) == 2
+    eu.links["ap"].truncate_log()
+    for region in regions:
+        await region.put("later")
+
+    for _ in range(2):
+        await deliver_all(*regions)
+
+    assert [each.allows("other") for each in regions] == [True] * 3
+    assert not relayed_grants(ap.site.index)
+
+
 async def test_a_relayed_grant_is_released_with_the_grant_of_the_relaying_region(sites):
     regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
     await publish_without_secret(eu)

@@ -12,6 +12,7 @@ from rucket.model.buckets.configurations import (
     ACL,
     OBJECT_LOCK,
     OWNERSHIP,
+    POLICY,
     TAGGING,
     Tag,
     Tagging,
@@ -49,10 +50,10 @@ from rucket.state.commands import (
     PutBucketConfiguration,
     PutBucketVersioning,
 )
-from rucket.state.grants.lost_grants import has_lost_grant
-from rucket.state.grants.pending_grants import grants_replacing
+from rucket.state.grants.lost_grants import document_timestamps, has_lost_grant
 from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
@@ -383,6 +384,8 @@ def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> b
         return False
     if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
         return False
-    if document is None and grants_replacing(snapshot, bucket, name):
-        return True  # The deletion may lift a Deny, and a commit would release that grant early.
+    if name == POLICY and document is None:
+        # An earlier deletion may have lifted a Deny. With a new timestamp, that grant would no
+        # longer wait for the object changes before it.
+        return any(document_timestamps(bucket_state(snapshot, bucket.name), [name]))
     return may_replace_stricter(bucket, name)

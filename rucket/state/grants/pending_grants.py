@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress, PendingSummary
+from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
@@ -22,7 +22,6 @@ from rucket.state.notes import Note
 from rucket.state.rows import Codec, prefix_end
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
 
 
@@ -94,14 +93,6 @@ def pending_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, 
     """Returns the pending grants by row key, oldest first."""
     rows = snapshot.scan(Table.META, PENDING_GRANT_PREFIX, prefix_end(PENDING_GRANT_PREFIX), limit)
     return {key: PENDING_GRANT.decode(value) for key, value in rows}
-
-
-def grants_replacing(snapshot: Snapshot, bucket: BucketInfo, name: str) -> list[PendingGrant]:
-    """Returns the pending grants that have replaced one of a bucket's documents."""
-    if EARLIER_ACCESS not in bucket.configurations:
-        return []
-    grants = pending_grants(snapshot).values()
-    return [each for each in grants if each.bucket == bucket.name and name in each.documents]
 
 
 def pending_summary(snapshot: Snapshot) -> PendingSummary:

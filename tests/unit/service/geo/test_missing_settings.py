@@ -70,6 +70,23 @@ async def test_a_repeated_deletion_does_not_release_a_pending_grant(sites):
     assert us.allows("other")
 
 
+async def test_a_repeated_deletion_in_a_third_region_does_not_overtake_objects(sites):
+    regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
+    await eu.configure(documents.POLICY, public("").replace(b"Allow", b"Deny"))
+    await eu.change("secret", acl=acl("public-read"))
+    await deliver_all(*regions)
+    await eu.delete("secret")
+    await delete(eu, documents.POLICY)
+    await eu.links["ap"].run_lane()
+    await eu.links["ap"].deliver()
+
+    await delete(ap, documents.POLICY)
+    await ap.links["us"].run_lane()
+
+    assert us.version("secret")
+    assert not us.allows("secret")
+
+
 async def test_a_restored_region_records_the_deletion_before_it_rejoins(sites):
     eu, us = await connected(sites, "eu", "us")
     site = await sites.add()

@@ -80,7 +80,7 @@ def _with_repetitions(
     Lost changes are exempt, because storing the document again confirms their grant.
     """
     awaited = [each for grant in grants for each in grant.awaited]
-    known = {each.hlc for each in awaited}
+    known = {each.hlc for each in awaited if each.region or each.is_lost}
     states = {state.name: state for state in buckets}
     return awaited + [
         msgspec.structs.replace(each, hlc=hlc)

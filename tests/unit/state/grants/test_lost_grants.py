@@ -296,6 +296,21 @@ async def test_an_empty_region_inherits_a_pending_grant_that_was_stored_twice(si
     assert not new.allows("secret")
 
 
+async def test_an_empty_region_inherits_a_grant_whose_successor_is_of_unknown_origin(sites):
+    eu, us = await connected(sites, "eu", "us")
+    await publish_without_secret(eu)
+    await eu.configure(POLICY, public("secret"))
+    eu.links["us"].truncate_log()
+    await eu.links["us"].run_lane()
+    new = copy.copy(us)
+    new.site = await sites.add("new")
+
+    await us.site.sync_fully(new.site)
+
+    assert new.version("secret")
+    assert not new.allows("secret")
+
+
 async def test_a_relayed_grant_that_was_stored_twice_is_released(sites):
     regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
     await publish_without_secret(eu)

@@ -546,8 +546,12 @@ class Compactor:
         self._map_ids.difference_update(maps)
         if counts is not None:
             for origin_segment, locations in maps.items():
-                counts.subtract(self._find_map(origin_segment).destination_counts())
+                previous = self._find_map(origin_segment).destination_counts()
+                counts.subtract(previous)
                 counts.update(location.segment_id for location in locations.values())
+                for segment_id in previous:
+                    if not counts[segment_id]:
+                        del counts[segment_id]  # A Counter would keep the entry forever.
         self._blobs.relocations.save(maps)
         self._map_ids.update(segment_id for segment_id, locations in maps.items() if locations)
         self._relocated_counts = counts

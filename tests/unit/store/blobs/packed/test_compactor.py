@@ -126,6 +126,22 @@ def test_blobs_move_again_and_again(device: PackedDevice) -> None:
     assert device.map_paths() == []
 
 
+def test_a_running_compactor_forgets_removed_segments(device):
+    compactor = device.compactor(0.2)
+    for _ in range(10):
+        _fill(device)
+        for place, blob_id in enumerate(sorted(device.bodies)):
+            if place % 3:
+                device.delete(blob_id)
+        while compactor.step():
+            pass
+
+    assert compactor._relocated_counts
+    assert set(compactor._relocated_counts) <= set(compactor._directory.segment_ids())
+    close(compactor._blobs)
+    device.check()
+
+
 def test_a_reader_that_has_a_moved_blob_open_reads_on(device: PackedDevice) -> None:
     """And lets go of the old segment when told to."""
     blob_ids = _fill(device)

@@ -374,7 +374,9 @@ class _Client:
         value = None if body is None else self._verify_body(key, body)
         if body is not None and value is None:
             return None
-        self._records.history.read(self._name, key, (value,), started_s, ended_s)
+        self._records.history.read(
+            self._name, key, (value,), started_s, ended_s, endpoint=self._s3.meta.endpoint_url
+        )
         self._last_read.pop(key, None)
         if value is not None:
             self._last_read[key] = (value, etag)
@@ -564,6 +566,7 @@ class _Client:
             return OperationOutcome.DONE
 
         outcome = self._attempt(name, operation.started_s, send_and_classify)
+        operation.endpoint = self._s3.meta.endpoint_url
         if outcome is OperationOutcome.REFUSED and self._retry_count:
             outcome = None  # The retry may have conflicted with its own first attempt.
         if outcome is None and self._last_error in _NEVER_SENT:

@@ -36,6 +36,7 @@ class Operation:
         ended_s: The time at which the client received the response. Infinite if the outcome is
             unknown.
         expected: For a replace, the previously read value that must still be current.
+        endpoint: The URL that received the request, or an empty string if it was not recorded.
     """
 
     client: str
@@ -46,6 +47,7 @@ class Operation:
     ended_s: float = math.inf
     outcome: OperationOutcome = OperationOutcome.UNKNOWN
     expected: str | None = None
+    endpoint: str = ""
 
     def __str__(self) -> str:
         """Format the operation as a human-readable line."""
@@ -81,10 +83,13 @@ class History:
         values: tuple[str | None, ...],
         started_s: float,
         ended_s: float,
+        *,
+        endpoint: str = "",
     ) -> None:
         """Records a completed read that took effect between `started_s` and `ended_s`."""
+        done = OperationOutcome.DONE
         self.operations.append(
-            Operation(client, key, Kind.READ, values, started_s, ended_s, OperationOutcome.DONE)
+            Operation(client, key, Kind.READ, values, started_s, ended_s, done, endpoint=endpoint)
         )
 
     def by_key(self) -> dict[str, list[Operation]]:

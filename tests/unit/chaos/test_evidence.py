@@ -135,3 +135,28 @@ def test_the_history_includes_writes_with_an_unknown_outcome():
     lines = list(map(json.loads, gzip.decompress(history_file(records, [OUTAGE])).splitlines()))
     assert [line["type"] for line in lines] == ["fault", "request", "operation", "final"]
     assert (lines[2]["outcome"], lines[2]["ended_s"]) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("name", "steps", "is_valid"),
+    [
+        ("regions-one-way", "delete@eu", True),
+        ("regions-one-way", "read@us delete@eu read@eu", True),
+        ("regions-one-way", "delete@us", False),
+        ("regions-one-way", "read@eu delete@eu", False),
+        ("regions-one-way", "delete@eu read@eu delete@eu", False),
+        ("regions-one-way", "write@eu delete@eu", False),
+        ("regions-cut", "delete@eu", False),
+        ("kill-all", "delete@eu", False),
+    ],
+)
+def test_an_object_may_survive_a_deletion_only_in_a_region_that_may_lack_it(name, steps, is_valid):
+    scenario = next(scenario for scenario in SCENARIOS if scenario.name == name)
+    records = ClientRecords(convergence=None if scenario is KILL_ALL else Convergence(0, 1))
+    for second, step in enumerate(f"write@us {steps} read@us".split()):
+        kind, endpoint = step.split("@")
+        value = {"write": f"w/{second}", "read": "w/0", "delete": None}[kind]
+        operation = records.history.start("client", "k/00", Kind(kind), value, second)
+        operation.ended_s, operation.outcome = second + 0.5, OperationOutcome.DONE
+        operation.endpoint = endpoint
+    assert verdicts(records, scenario)["durability"].passed is is_valid

@@ -76,6 +76,32 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
 
 
 @pytest.mark.slow
+def test_only_a_key_that_stops_working_is_reported_as_removed(project):
+    eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}])
+    us = _replicating("us", users=[{"name": "bob"}])
+    project.declare({"replicate": True, "regions": [eu, us]})
+    project.run("up")
+    outputs = project.regions()
+    alice, bob = (
+        s3_client(outputs["us"], *outputs[name]["users"][user])
+        for name, user in (("eu", "alice"), ("us", "bob"))
+    )
+    bob.list_buckets()
+
+    project.declare({"replicate": True, "regions": [{**us, "users": []}]})
+    preview, up = project.run("preview"), project.run("up")
+
+    assert "bucket eu-photos would be removed from the stack\n" in preview.err
+    assert "access keys of us-bob would be removed\n" in preview.err
+    assert "access keys of eu-alice removed from the stack\n" in up.err
+    assert "access keys of us-bob removed\n" in up.err
+    s3_client(outputs["us"]).head_bucket(Bucket="photos")
+    alice.list_buckets()
+    with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+        bob.list_buckets()
+
+
+@pytest.mark.slow
 def test_regions_that_had_data_go_on_until_they_join(project: Project) -> None:
     """Told to replicate, they keep objects and keys; joined by the command that `up` prints, they
     hold the same.

@@ -32,7 +32,20 @@ _NOISE = (
 _SINGLE_ERROR_PREFIX = (
     "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
 )
-_KINDS = {
+_REGION = "rucket:platform:Region"
+_CONTENT_KINDS = {
+    "rucket:platform:Bucket": "bucket",
+    "rucket:platform:BucketRouting": "replication and routing of",
+    "rucket:platform:CopyKey": "access key for copy",
+    "rucket:platform:User": "user",
+    "rucket:platform:UserKeys": "access keys of",
+    "rucket:platform:IamUser": "IAM user",
+    "rucket:platform:IamGroup": "IAM group",
+    "rucket:platform:IamRole": "IAM role",
+    "rucket:platform:IamPolicy": "IAM policy",
+    "rucket:platform:OidcProvider": "OIDC provider",
+}
+_KINDS = _CONTENT_KINDS | {
     "rucket:platform:Node": "node",
     "rucket:platform:HostNode": "node",
     "rucket:platform:HelmRelease": "release",
@@ -45,19 +58,9 @@ _KINDS = {
     "rucket:platform:Monitoring": "monitoring",
     "rucket:platform:Canary": "canary",
     "rucket:platform:CanaryPod": "canary",
-    "rucket:platform:Bucket": "bucket",
-    "rucket:platform:BucketRouting": "replication and routing of",
     "rucket:platform:CopySecret": "secret for copy",
-    "rucket:platform:CopyKey": "access key for copy",
     "rucket:platform:MasterKeys": "encryption",
     "rucket:platform:RestorePause": "pause for",
-    "rucket:platform:User": "user",
-    "rucket:platform:UserKeys": "access keys of",
-    "rucket:platform:IamUser": "IAM user",
-    "rucket:platform:IamGroup": "IAM group",
-    "rucket:platform:IamRole": "IAM role",
-    "rucket:platform:IamPolicy": "IAM policy",
-    "rucket:platform:OidcProvider": "OIDC provider",
 }
 
 
@@ -77,6 +80,7 @@ class EngineDisplay:
         self._warnings = {f"using {EXECUTABLE} from $PATH at {scripts_directory() / EXECUTABLE}"}
         self._progress = progress
         self._show = show
+        self._declared_urns: set[str] = set()
         self.problems: list[str] = []
         self.change_count = 0
 
@@ -84,6 +88,8 @@ class EngineDisplay:
         """Handle an engine event."""
         if event.resource_pre_event is not None:
             step = event.resource_pre_event.metadata
+            if step.op in (OpType.SAME, OpType.UPDATE):
+                self._declared_urns.add(step.urn)
             if step.type in _KINDS and step.op in _VERBS:
                 self._show(_title(step))
         elif event.res_outputs_event is not None:
@@ -100,10 +106,25 @@ class EngineDisplay:
             return
         self.change_count += 1
         sign, verb = _VERBS[step.op]
-        if step.op is OpType.DELETE and step.old is not None and step.old.retain_on_delete:
+        if step.op is OpType.DELETE and self._only_leaves_stack(step):
             verb = "removed from the stack"
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
         self._progress.log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
+
+    def _only_leaves_stack(self, step: StepEventMetadata) -> bool:
+        """Return whether the engine forgets a resource without deleting it from the server.
+
+        The contents of a removed region have `deleted_with`, which events do not report. However,
+        the engine reports every declared region before it deletes anything.
+        """
+        if step.old is None:
+            return False
+        parent = step.old.parent
+        is_in_region = parent.rpartition("::")[0].endswith(_REGION)
+        is_region_removed = is_in_region and parent not in self._declared_urns
+        return bool(step.old.retain_on_delete) or (
+            step.type in _CONTENT_KINDS and is_region_removed
+        )
 
     def _warn(self, message: str) -> None:
         text = message.removeprefix("warning: ")

@@ -15,10 +15,11 @@ from rucket_platform.stacks.display import EngineDisplay
 from rucket_platform.tools.progress import Progress
 
 
-def _display(event, **options):
+def _display(*events, **options):
     output = io.StringIO()
     display = EngineDisplay(Progress(Console(file=output)), print, **options)
-    display.on_event(event)
+    for event in events:
+        display.on_event(event)
     return display.change_count, output.getvalue()
 
 
@@ -37,6 +38,29 @@ def test_a_bucket_that_stays_on_the_server_is_not_shown_as_removed(is_retained, 
     shown = _display(EngineEvent.from_json({"resOutputsEvent": {"metadata": step}}))
 
     assert shown == (1, f"  - bucket backups {verb}\n")
+
+
+@pytest.mark.parametrize(
+    ("kind", "parent", "parent_ops", "line"),
+    [
+        ("UserKeys", "Region", [], "access keys of ci removed from the stack"),
+        ("Bucket", "Region", ["refresh"], "bucket ci removed from the stack"),
+        ("UserKeys", "Region", ["refresh", "same"], "access keys of ci removed"),
+        ("Bucket", "Region", ["update"], "bucket ci removed"),
+        ("Node", "Region", [], "node ci removed"),
+        ("Bucket", "Other", [], "bucket ci removed"),
+    ],
+)
+def test_the_contents_of_a_removed_region_only_leave_the_stack(kind, parent, parent_ops, line):
+    token = f"rucket:platform:{parent}"
+    urn = f"urn:pulumi:test::rucket::rucket:platform:Deployment${token}::eu"
+    old = {"urn": "::ci", "type": f"rucket:platform:{kind}", "parent": urn}
+    events = [
+        *({"resourcePreEvent": {"metadata": {"urn": urn, "op": op}}} for op in parent_ops),
+        {"resOutputsEvent": {"metadata": {**old, "op": "delete", "old": old}}},
+    ]
+
+    assert _display(*map(EngineEvent.from_json, events)) == (1, f"  - {line}\n")
 
 
 @pytest.mark.parametrize(

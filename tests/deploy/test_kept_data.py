@@ -1,5 +1,6 @@
 """`down` keeps the data after a part of the deployment or of the project was lost."""
 
+import json
 import shutil
 
 import pytest
@@ -23,6 +24,27 @@ def test_down_keeps_buckets_and_keys_after_the_first_node_was_lost(project: Proj
     project.run("up")
     assert project.regions()["eu"]["users"] == users
     assert project.s3("eu").get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+
+
+def test_a_partial_destroy_keeps_buckets_and_keys(project):
+    contents = {"buckets": [{"name": "photos", "force_destroy": True}], "users": [{"name": "ann"}]}
+    regions = [region_of_three("eu", **contents), region("us", **contents)]
+    project.declare({"data": "keep", "regions": regions})
+    project.run("up")
+    before = project.regions()
+    for name in before:
+        project.s3(name).put_object(Bucket="photos", Key="a", Body=b"kept")
+    for resource in json.loads(project.pulumi("stack", "export").out)["deployment"]["resources"]:
+        if resource["type"] == "rucket:platform:Credentials":
+            project.pulumi("state", "protect", "--yes", resource["urn"])
+
+    project.pulumi("destroy", "--yes", "--skip-preview", "--exclude-protected")
+
+    assert project.processes() == []
+    project.run("up")
+    for name, outputs in project.regions().items():
+        assert outputs["users"] == before[name]["users"]
+        assert project.s3(name).get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
 
 
 def test_nothing_is_erased_without_the_stack_file(project: Project) -> None:

@@ -103,6 +103,26 @@ def test_a_single_node_becomes_three(project: Project) -> None:
         assert alice.list_buckets()["Buckets"] == []
 
 
+@pytest.mark.slow
+def test_a_user_and_a_bucket_are_deleted_in_the_up_that_removes_the_first_node(project):
+    users, buckets = [{"name": "alice"}, {"name": "bob"}], [{"name": "kept"}, {"name": "old"}]
+    home = region_of_three("home", users=users, buckets=buckets)
+    home["nodes"].append({**region_of_three("home")["nodes"][0], "name": "home-4"})
+    project.declare({"regions": [home]})
+    project.run("up")
+    keys = project.regions()["home"]["users"]
+
+    smaller = {**home, "nodes": home["nodes"][1:], "users": users[:1], "buckets": buckets[:1]}
+    project.declare({"regions": [smaller]})
+    project.run("up")
+
+    outputs = project.regions()["home"]
+    with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+        s3_client(outputs, *keys["bob"]).list_buckets()
+    s3_client(outputs, *keys["alice"]).list_buckets()
+    assert [bucket["Name"] for bucket in s3_client(outputs).list_buckets()["Buckets"]] == ["kept"]
+
+
 @pytest.mark.long
 def test_a_region_grows_and_shrinks(project: Project) -> None:
     """From three nodes to five, and to four, while clients write; each node ends with nothing

@@ -77,14 +77,15 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
 
 @pytest.mark.slow
 def test_only_a_key_that_stops_working_is_reported_as_removed(project):
-    eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}])
-    us = _replicating("us", users=[{"name": "bob"}])
+    shared = {"name": "shared"}
+    eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}, shared])
+    us = _replicating("us", users=[{"name": "bob"}, shared])
     project.declare({"replicate": True, "regions": [eu, us]})
     project.run("up")
     outputs = project.regions()
-    alice, bob = (
+    alice, bob, both = (
         s3_client(outputs["us"], *outputs[name]["users"][user])
-        for name, user in (("eu", "alice"), ("us", "bob"))
+        for name, user in (("eu", "alice"), ("us", "bob"), ("us", "shared"))
     )
     bob.list_buckets()
 
@@ -94,9 +95,11 @@ def test_only_a_key_that_stops_working_is_reported_as_removed(project):
     assert "bucket eu-photos would be removed from the stack\n" in preview.err
     assert "access keys of us-bob would be removed\n" in preview.err
     assert "access keys of eu-alice removed from the stack\n" in up.err
+    assert "access keys of us-shared removed from the stack\n" in up.err
     assert "access keys of us-bob removed\n" in up.err
     s3_client(outputs["us"]).head_bucket(Bucket="photos")
     alice.list_buckets()
+    both.list_buckets()
     with pytest.raises(ClientError, match="InvalidAccessKeyId"):
         bob.list_buckets()
 

@@ -281,6 +281,7 @@ class Region(pulumi.ComponentResource):
         region = self._args.region
         after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
         pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
+        data = self._create_data_marker()
         if not region.has_contents:
             return {}
         provider = RegionProvider(
@@ -295,7 +296,7 @@ class Region(pulumi.ComponentResource):
             ),
             pulumi.ResourceOptions(parent=self, depends_on=pauses),
         )
-        opts = self._contents_options = self._content_options(provider)
+        opts = self._contents_options = self._content_options(provider, data)
         layouts = self._key_locations([region.name])
         self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
         iam = IamRecords(self._name, region, opts, layouts)
@@ -331,11 +332,10 @@ class Region(pulumi.ComponentResource):
                 "access_keys": pulumi.Output.secret(iam.access_keys),
             }
         args = UserArgs(user.name, user.display_name, user.email)
-        is_shared = self._is_declared_elsewhere(user)
-        resource = User(name, args, _retained(opts) if is_shared else opts)
-        with_user = pulumi.ResourceOptions(
-            depends_on=[resource], deleted_with=resource if is_shared else None
-        )
+        if self._is_declared_elsewhere(user):
+            opts = _retained(opts)
+        resource = User(name, args, opts)
+        with_user = pulumi.ResourceOptions(depends_on=[resource])
         keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))
         self.guarded += [resource, keys]
         self._keys[user.name] = keys.access_keys
@@ -391,14 +391,31 @@ class Region(pulumi.ComponentResource):
         endpoints = [node.endpoint for node in self._nodes[1:]]
         return pulumi.Output.all(*endpoints).apply(" ".join) if endpoints else None
 
-    def _content_options(self, provider: RegionProvider) -> pulumi.ResourceOptions:
-        # Buckets and users share the fate of the node's data. Destroying a region must neither
+    def _create_data_marker(self) -> pulumi.Resource:
+        """Return a resource that the engine deletes whenever the region's data leaves the stack.
+
+        A cluster's first node cannot serve this purpose, because the data outlives that node.
+        Neither can the region, because a partial `pulumi destroy` keeps the region's component.
+        """
+        # Without contents, the marker has no dependencies, so that `pulumi state delete` works on
+        # a node. The marker must still exist, or the engine would not delete the last contents.
+        nodes = self._nodes if self._args.region.has_contents else []
+        opts = pulumi.ResourceOptions(parent=self, depends_on=nodes)
+        marker = pulumi.ComponentResource("rucket:platform:RegionData", self._name, None, opts)
+        marker.register_outputs({})
+        has_one_copy = len(self._nodes) == 1 and self._args.deployment is None
+        return self._nodes[0] if has_one_copy else marker
+
+    def _content_options(
+        self, provider: RegionProvider, data: pulumi.Resource
+    ) -> pulumi.ResourceOptions:
+        # Buckets and users share the fate of the region's data. Destroying a region must neither
         # empty buckets whose data is kept nor fail because they contain objects.
         return pulumi.ResourceOptions(
             parent=self,
             provider=provider,
             depends_on=self._nodes,
-            deleted_with=self._nodes[0],
+            deleted_with=data,
         )
 
     def _child_options(self) -> pulumi.ResourceOptions:

@@ -392,8 +392,8 @@ def _read(
     found = kind.read(resource_id, state, inputs)
     if found is None and state and kind.token in _LAYOUTS:
         # If the state forgot the region, the next `up` would recreate the region without its data.
-        # If it forgot only the first node, the buckets and users would lose their `deleted_with`
-        # option, and `down` would delete them from the remaining nodes even with `data: keep`.
+        # In a state from 0.5.0, the `deleted_with` option of a cluster's contents names the first
+        # node. Without that node, `down` would delete the contents even with `data: keep`.
         return ReadResult({**state, "status": NodeStatus.ABSENT.value}, inputs)
     return found
 

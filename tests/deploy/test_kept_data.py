@@ -47,6 +47,28 @@ def test_a_partial_destroy_keeps_buckets_and_keys(project):
         assert project.s3(name).get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
 
 
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_cluster_that_is_given_up_and_replaced_keeps_its_objects(project, is_dead):
+    contents = {"buckets": [{"name": "photos", "force_destroy": True}], "users": [{"name": "ann"}]}
+    old, new, lost = region_of_three("eu", **contents), region("eu"), {"RUCKET_LOST_REGIONS": "eu"}
+    new["nodes"][0]["name"] = "new"
+    project.declare({"data": "keep", "regions": [old]})
+    project.run("up")
+    project.s3("eu").put_object(Bucket="photos", Key="a", Body=b"kept")
+    for node in old["nodes"] if is_dead else ():
+        project.kill_node("eu", node["name"])
+
+    project.declare({"data": "keep", "regions": [new]})
+    project.run("up", extra=lost)
+
+    assert project.s3("eu").list_buckets()["Buckets"] == []
+    project.run("down")
+    shutil.rmtree(project.node_directory("eu", "new"))
+    project.declare({"data": "keep", "regions": [old]})
+    project.run("up", extra=lost)
+    assert project.s3("eu").get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+
+
 def test_nothing_is_erased_without_the_stack_file(project: Project) -> None:
     topology = {"data": "delete", "regions": [region("eu")]}
     project.declare(topology)

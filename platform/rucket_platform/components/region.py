@@ -10,6 +10,7 @@ import pulumi
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.iam_records import IamRecords
 from rucket_platform.components.restores import pause_for_restore
+from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
@@ -282,7 +283,9 @@ class Region(pulumi.ComponentResource):
         after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
         pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
         data = self._create_data_marker()
-        if not region.has_contents:
+        # A region that is given up may have new nodes. Without a provider for those nodes, the
+        # engine would delete the last contents from the old nodes, which are dead or must be kept.
+        if not region.has_contents and not is_declared_lost(region.name):
             return {}
         provider = RegionProvider(
             self._name,
@@ -296,6 +299,8 @@ class Region(pulumi.ComponentResource):
             ),
             pulumi.ResourceOptions(parent=self, depends_on=pauses),
         )
+        if not region.has_contents:
+            return {}
         opts = self._contents_options = self._content_options(provider, data)
         layouts = self._key_locations([region.name])
         self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}

@@ -38,7 +38,9 @@ def test_a_partial_destroy_keeps_buckets_and_keys(project):
         if resource["type"] == "rucket:platform:Credentials":
             project.pulumi("state", "protect", "--yes", resource["urn"])
 
-    project.pulumi("destroy", "--yes", "--skip-preview", "--exclude-protected")
+    project.terminal().type(
+        'eval "$(make -s env)"; cd infra; pulumi destroy --yes --skip-preview --exclude-protected'
+    )
 
     assert project.processes() == []
     project.run("up")

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.deploy.project import STACK, Project, region, region_of_three
+from tests.deploy.project import STACK, Project, region, region_of_three, s3_client
 
 pytestmark = pytest.mark.slow
 
@@ -69,6 +69,27 @@ def test_a_cluster_that_is_given_up_and_replaced_keeps_its_objects(project, is_d
     project.declare({"data": "keep", "regions": [old]})
     project.run("up", extra=lost)
     assert project.s3("eu").get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+
+
+def test_an_up_that_finishes_a_replacement_deletes_nothing_on_the_old_nodes(project):
+    contents = {"buckets": [{"name": "photos", "force_destroy": True}], "users": [{"name": "ann"}]}
+    old, new = region_of_three("eu", **contents), region("eu")
+    new["nodes"][0]["name"] = "new"
+    project.declare({"data": "keep", "regions": [old]})
+    project.run("up")
+    outputs = project.regions()["eu"]
+    root, ann = s3_client(outputs), s3_client(outputs, *outputs["users"]["ann"])
+    root.put_object(Bucket="photos", Key="a", Body=b"kept")
+    project.declare({"data": "keep", "regions": [new]})
+    project.run("up", expect=1, extra={"RUCKET_LOST_REGIONS": "eu", "RUCKET_RESTORE_REGION": "eu"})
+
+    refused = project.run("up", expect=1)
+
+    assert "RUCKET_LOST_REGIONS=eu" in refused.err
+    assert root.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+    ann.list_buckets()
+    project.run("up", extra={"RUCKET_LOST_REGIONS": "eu"})
+    assert project.s3("eu").list_buckets()["Buckets"] == []
 
 
 def test_nothing_is_erased_without_the_stack_file(project: Project) -> None:

@@ -158,7 +158,7 @@ def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
     project.declare({"regions": [eu, us]})
     added = project.pulumi("up", "--yes")
 
-    assert "+ 4 created" in added.out
+    assert "+ 5 created" in added.out
     assert project.pid("eu", "eu-1") == eu_pid
     regions = project.regions()
     assert sorted(regions) == ["eu", "us"]

@@ -10,7 +10,6 @@ import pulumi
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.iam_records import IamRecords
 from rucket_platform.components.restores import pause_for_restore
-from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
@@ -280,25 +279,7 @@ class Region(pulumi.ComponentResource):
     def _create_contents(self) -> dict[str, Any]:
         """Create the buckets, users and IAM resources, and return their outputs."""
         region = self._args.region
-        after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
-        pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
-        data = self._create_data_marker()
-        # A region that is given up may have new nodes. Without a provider for those nodes, the
-        # engine would delete the last contents from the old nodes, which are dead or must be kept.
-        if not region.has_contents and not is_declared_lost(region.name):
-            return {}
-        provider = RegionProvider(
-            self._name,
-            RegionProviderArgs(
-                endpoint=self._nodes[0].endpoint,
-                other_endpoints=self._other_endpoints(),
-                s3_region=region.s3_region,
-                access_key_id=self._credentials.access_key_id,
-                secret_access_key=self._credentials.secret_access_key,
-                **self._ca_outputs(),
-            ),
-            pulumi.ResourceOptions(parent=self, depends_on=pauses),
-        )
+        data, provider = self._create_data_marker(), self._create_provider()
         if not region.has_contents:
             return {}
         opts = self._contents_options = self._content_options(provider, data)
@@ -392,9 +373,32 @@ class Region(pulumi.ComponentResource):
             declared, self._args.region
         )
 
-    def _other_endpoints(self) -> pulumi.Output[str] | None:
-        endpoints = [node.endpoint for node in self._nodes[1:]]
-        return pulumi.Output.all(*endpoints).apply(" ".join) if endpoints else None
+    def _create_provider(self) -> RegionProvider:
+        """Declare the provider for the region's contents, even if the region has no contents.
+
+        The state may still list contents. Without a provider for the current nodes, the engine
+        would delete those contents from earlier nodes, which are dead or must be kept.
+        """
+        region = self._args.region
+        after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
+        pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
+        endpoints = [node.endpoint for node in self._nodes]
+        if not region.has_contents:
+            # A dependency would prevent `pulumi state delete` on a node.
+            endpoints = [_without_dependencies(endpoint) for endpoint in endpoints]
+        first, *others = endpoints
+        return RegionProvider(
+            self._name,
+            RegionProviderArgs(
+                endpoint=first,
+                other_endpoints=pulumi.Output.all(*others).apply(" ".join) if others else None,
+                s3_region=region.s3_region,
+                access_key_id=self._credentials.access_key_id,
+                secret_access_key=self._credentials.secret_access_key,
+                **self._ca_outputs(),
+            ),
+            pulumi.ResourceOptions(parent=self, depends_on=pauses),
+        )
 
     def _create_data_marker(self) -> pulumi.Resource:
         """Return a resource that the engine deletes whenever the region's data leaves the stack.
@@ -425,6 +429,11 @@ class Region(pulumi.ComponentResource):
 
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self)
+
+
+def _without_dependencies(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
+    value = output.future(with_unknowns=True)
+    return pulumi.Output(set(), value, output.is_known(), output.is_secret())
 
 
 def _key_outputs(keys: UserKeys, index: int) -> dict[str, pulumi.Output[Any]]:

@@ -97,7 +97,7 @@ def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     replaced = terminal.type("pulumi preview")
     project.run("up")
 
-    assert "~ 1 to update" in in_place.out
+    assert "~ 2 to update" in in_place.out  # The provider gets the new port.
     assert "logging" in in_place.out
     assert "1 to replace" in replaced.out
     assert live_process(old) is None

@@ -50,12 +50,17 @@ class LocalProcesses(Substrate):
         """The first node is one of those that bootstrapped the cluster."""
         (self._region / "credentials.json").unlink()
         (self._region / NODES[3] / "rucket.toml").unlink()
+        progress = self._region / NODES[0] / "data" / "consensus.json"
+        saved = progress.read_bytes()
         remove_live_directory(self._region / NODES[0])
         wait_until(
             lambda: NODES[0] not in self._running(),
             timeout_s=120,
             description="the node without data to stop",
         )
+        # The server only sometimes writes this file again in its last seconds.
+        progress.parent.mkdir(parents=True, exist_ok=True)
+        progress.write_bytes(saved)
 
     def _running(self):
         names = {str(self._region / name / "rucket.toml"): name for name in NODES}

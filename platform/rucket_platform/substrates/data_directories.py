@@ -34,7 +34,7 @@ _CLAIMS = layout.Layout(rf"{re.escape(CLAIM)}(?:\.new)?")
 _STORE_LAYOUTS = (layout.DATA_DIRECTORY, layout.DEVICE, layout.MACHINE_DISK)
 # A server whose data directory is removed writes these entries again in its last seconds.
 _STATUS = layout.Layout(
-    r"reserve(?:\.new)?",
+    r"(?:reserve|consensus\.json)(?:\.new)?",
     {name: layout.DATA_DIRECTORY.directories[name] for name in ("run", "state")},
 )
 

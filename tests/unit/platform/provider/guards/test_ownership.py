@@ -194,7 +194,8 @@ def test_the_status_files_of_a_server_that_lost_its_data_are_not_unrelated(node)
     (node.data / "run/devices").mkdir(parents=True)
     for name in ("jobs", "repair.new", "devices/0.lost"):
         (node.data / "run" / name).touch()
-    (node.data / "reserve").touch()
+    for name in ("reserve", "consensus.json", "consensus.json.new"):
+        (node.data / name).touch()
     (node.data / "run/notes.txt").touch()
     with pytest.raises(ResourceRefused, match=r"unrelated files.*notes\.txt"):
         node.up(FIRST)

@@ -39,6 +39,8 @@ _PACKAGES = {
     "docker-compose": "docker-compose",
 }
 _CACHE = Path.home() / ".cache" / "rucket"
+# An interrupted debootstrap leaves /proc and /sys mounted, and the cleanup must not enter them.
+_IN_NAMESPACES = ("unshare", "--mount", "--pid", "--mount-proc", "--kill-child")
 _PULL_TIMEOUT_S = 120
 _INSTALL_TIMEOUT_S = 600
 _START_TIMEOUT_S = 60.0
@@ -177,7 +179,8 @@ def _make_base(progress: Progress, archive: Path) -> None:
         root, draft = Path(temporary) / "root", Path(temporary) / "base.tar"
         packages = "--include=python3,ca-certificates"
         with progress.step("making a base image by debootstrap", typical_duration="40 seconds"):
-            _checked(["debootstrap", "--variant=minbase", packages, _SUITE, root, *_mirror()])
+            command = ["debootstrap", "--variant=minbase", packages, _SUITE, root, *_mirror()]
+            _checked(command, prefix=_IN_NAMESPACES)
             out = [f"--exclude=./{name}/*" for name in ("proc", "sys", "dev", "var/cache/apt")]
             _checked(
                 ["tar", "-C", root, *out, "--exclude=./var/lib/apt/lists/*", "-cf", draft, "."]
@@ -209,10 +212,14 @@ def _install(progress: Progress, *programs: str) -> None:
             _checked(install, quiet)
 
 
-def _checked(command: Sequence[str | Path], extra: Mapping[str, str] | None = None) -> None:
+def _checked(
+    command: Sequence[str | Path],
+    extra: Mapping[str, str] | None = None,
+    prefix: Sequence[str] = (),
+) -> None:
     try:
         done = subprocess.run(
-            command,
+            [*prefix, *command],
             env={**os.environ, **(extra or {})},
             stdin=subprocess.DEVNULL,
             capture_output=True,

@@ -1,0 +1,40 @@
+"""The base image that debootstrap makes when no registry can be reached."""
+
+import os
+import subprocess
+
+import pytest
+from rich.console import Console
+
+from rucket_platform.tools.progress import Progress
+from tests.containers import engine
+
+# The real debootstrap mounts /proc and /sys. This stand-in mounts a directory of the test.
+_INTERRUPTED_DEBOOTSTRAP = """#!/bin/sh
+mkdir -p "$4/proc" && mount --bind "$MOUNTED" "$4/proc" && echo mounted
+exit 1
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")
+def test_the_cleanup_after_an_interrupted_debootstrap_does_not_enter_its_mounts(
+    tmp_path, monkeypatch
+):
+    mounted, cache, program = tmp_path / "mounted", tmp_path / "cache", tmp_path / "debootstrap"
+    mounted.mkdir()
+    (mounted / "file").touch()
+    program.write_text(_INTERRUPTED_DEBOOTSTRAP)
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("MOUNTED", str(mounted))
+    monkeypatch.setattr(engine, "_CACHE", cache)
+
+    try:
+        with pytest.raises(engine.BedError, match="debootstrap failed:\nmounted"):
+            engine._make_base(Progress(Console(quiet=True)), tmp_path / "base.tar")
+    finally:
+        for leftover in cache.glob("*/root/proc"):
+            subprocess.run(["umount", leftover], check=True)
+
+    assert (mounted / "file").exists()
+    assert list(cache.iterdir()) == []

@@ -8,6 +8,7 @@ from rich.console import Console
 
 from rucket_platform.tools.progress import Progress
 from tests.containers import engine
+from tests.support.removable_disks import can_mount
 
 # The real debootstrap mounts /proc and /sys. This stand-in mounts a directory of the test.
 _INTERRUPTED_DEBOOTSTRAP = """#!/bin/sh
@@ -16,7 +17,7 @@ exit 1
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")
+@pytest.mark.skipif(not can_mount(), reason="only root mounts")
 def test_the_cleanup_after_an_interrupted_debootstrap_does_not_enter_its_mounts(
     tmp_path, monkeypatch
 ):

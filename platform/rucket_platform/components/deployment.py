@@ -189,9 +189,7 @@ class Deployment(pulumi.ComponentResource):
                 regions[region.name] = KubernetesRegion(
                     region.name, kubernetes_args, self._child_options()
                 )
-        self._guarded += [one for region in regions.values() for one in region.guarded]
-        self._guarded += self._links.create(regions)
-        return {one.name: regions[one.name].outputs for one in topology.regions}
+        return self._connect(regions)
 
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         """Create regions that run locally or in Kubernetes."""
@@ -210,6 +208,14 @@ class Deployment(pulumi.ComponentResource):
                 regions[region.name] = KubernetesRegion(
                     region.name, kubernetes_args, self._child_options()
                 )
+        return self._connect(regions)
+
+    def _connect(self, regions: Mapping[str, Region]) -> dict[str, dict[str, pulumi.Input[Any]]]:
+        """Declare the resources that need all regions, and return the regions' outputs."""
+        topology = self._args.topology
+        if topology.replicate:
+            for region in regions.values():
+                region.save_keys(regions.values())
         self._guarded += [one for region in regions.values() for one in region.guarded]
         self._guarded += self._links.create(regions)
         return {one.name: regions[one.name].outputs for one in topology.regions}

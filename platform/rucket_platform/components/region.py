@@ -10,6 +10,7 @@ import pulumi
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.iam_records import IamRecords
 from rucket_platform.components.restores import pause_for_restore
+from rucket_platform.provider.guards.shared_contents import declared_elsewhere
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
@@ -41,7 +42,7 @@ from rucket_platform.topology import CanonicalIdOf
 from rucket_platform.topology.encryption import ENCRYPTION
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
     from rucket_platform import topology
@@ -109,6 +110,7 @@ class Region(pulumi.ComponentResource):
         guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes are excluded
             so that `pulumi state delete` still works on them. Each node has its own removal check.
         buckets: The bucket resources, by bucket name.
+        access_keys: The keys of each user that the region declares.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -123,7 +125,11 @@ class Region(pulumi.ComponentResource):
         self.guarded: list[pulumi.Resource] = [self._credentials]
         self._nodes = self._create_nodes()
         self.buckets: dict[str, Bucket] = {}
+        self.access_keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
+        self._region_provider = self._create_provider()
         contents = self._create_contents()
+        if args.deployment is None:
+            self.save_keys([])
         self.outputs = {
             "endpoints": [node.endpoint for node in self._nodes],
             "access_key_id": self._credentials.access_key_id,
@@ -141,6 +147,18 @@ class Region(pulumi.ComponentResource):
         """Return the options for a resource in this region that needs the given buckets."""
         needed = pulumi.ResourceOptions(depends_on=[self.buckets[name] for name in names])
         return pulumi.ResourceOptions.merge(self._contents_options, needed)
+
+    def save_keys(self, peers: Iterable[Region]) -> None:
+        """Save the keys of this region's users and of its peers' users with this region's nodes.
+
+        A user's declaration can move here in the `up` that removes the user's previous region.
+        """
+        keys = {name: each for one in (*peers, self) for name, each in one.access_keys.items()}
+        layouts = self._key_locations([self._args.region])
+        if keys and layouts:
+            # The provider waits for the nodes, even if the region has no contents.
+            opts = pulumi.ResourceOptions(parent=self, depends_on=[self._region_provider])
+            KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, keys), opts)
 
     def _consoles(self) -> dict[str, Any]:
         """Return the web console URLs.
@@ -279,19 +297,13 @@ class Region(pulumi.ComponentResource):
     def _create_contents(self) -> dict[str, Any]:
         """Create the buckets, users and IAM resources, and return their outputs."""
         region = self._args.region
-        data, provider = self._create_data_marker(), self._create_provider()
+        data = self._create_data_marker()
         if not region.has_contents:
             return {}
-        opts = self._contents_options = self._content_options(provider, data)
-        layouts = self._key_locations([region.name])
-        self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
-        iam = IamRecords(self._name, region, opts, layouts)
+        opts = self._contents_options = self._content_options(self._region_provider, data)
+        iam = IamRecords(self._name, region, opts, self._key_locations(self._sharing_regions()))
         self.guarded += iam.resources.values()
         users = {user.name: self._create_user(user, iam, opts) for user in region.users}
-        if users and layouts:
-            KeyBackup(
-                f"{self._name}-keys", KeyBackupArgs(layouts, self._keys), self._child_options()
-            )
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
@@ -312,7 +324,7 @@ class Region(pulumi.ComponentResource):
         name = f"{self._name}-{user.name}"
         if user.is_iam:
             iam = records.users[user.name]
-            self._keys[user.name] = iam.access_keys
+            self.access_keys[user.name] = iam.access_keys
             return {
                 "canonical_id": iam.user_id,
                 "access_keys": pulumi.Output.secret(iam.access_keys),
@@ -324,7 +336,7 @@ class Region(pulumi.ComponentResource):
         with_user = pulumi.ResourceOptions(depends_on=[resource])
         keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))
         self.guarded += [resource, keys]
-        self._keys[user.name] = keys.access_keys
+        self.access_keys[user.name] = keys.access_keys
         return {
             "canonical_id": resource.canonical_id,
             "access_keys": [_key_outputs(keys, index) for index in range(user.access_keys)],
@@ -335,7 +347,7 @@ class Region(pulumi.ComponentResource):
         name, shared = f"{self._name}-{user.name}", self._args.deployment
         counts = {
             region.name: other.access_keys
-            for region in (shared.topology.regions if shared else [self._args.region])
+            for region in self._sharing_regions()
             for other in region.users
             if other.name == user.name
         }
@@ -353,18 +365,23 @@ class Region(pulumi.ComponentResource):
                 for key in records
             ],
             shared=None if first is None else first.access_keys,
-            layouts=self._key_locations(list(counts)),
+            layouts=self._key_locations(self._sharing_regions()),
         )
         keys = UserKeys(name, args, opts)
         declared.setdefault(user.name, keys)
         return keys
 
-    def _key_locations(self, regions: Sequence[str]) -> list[dict[str, Any]]:
+    def _sharing_regions(self) -> Sequence[topology.Region]:
+        """Return this region and all regions that replicate with it."""
+        shared = self._args.deployment
+        return shared.topology.regions if shared else [self._args.region]
+
+    def _key_locations(self, regions: Sequence[topology.Region]) -> list[dict[str, Any]]:
         """Return the regions' layouts without their contents, which every user would repeat."""
         return [
             {**layout, "buckets": {}, "identities": []}
             for layout in self._args.layouts
-            if layout["name"] in regions
+            if any(layout["name"] == region.name for region in regions)
         ]
 
     def _is_declared_elsewhere(self, declared: topology.Bucket | topology.User) -> bool:
@@ -387,6 +404,8 @@ class Region(pulumi.ComponentResource):
             # A dependency would prevent `pulumi state delete` on a node.
             endpoints = [_without_dependencies(endpoint) for endpoint in endpoints]
         first, *others = endpoints
+        shared = self._args.deployment
+        kept = None if shared is None else declared_elsewhere(shared.topology, region.name)
         return RegionProvider(
             self._name,
             RegionProviderArgs(
@@ -395,6 +414,7 @@ class Region(pulumi.ComponentResource):
                 s3_region=region.s3_region,
                 access_key_id=self._credentials.access_key_id,
                 secret_access_key=self._credentials.secret_access_key,
+                declared_elsewhere=kept,
                 **self._ca_outputs(),
             ),
             pulumi.ResourceOptions(parent=self, depends_on=pauses),

@@ -67,7 +67,7 @@ def _layout(
 
 
 def _identities(region: Region) -> list[str]:
-    names = [f"users/{user.name}" for user in region.users if user.is_iam]
+    names = [f"{'users' if user.is_iam else 'accounts'}/{user.name}" for user in region.users]
     for key in ("groups", "roles", "policies", "oidc_providers"):
         names += [f"{key}/{record.name}" for record in getattr(region, key)]
     return [name.lower() for name in names]

@@ -98,10 +98,8 @@ SINGLE_DATA_DIRECTORY = Change(
 )
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),
-    _REFUSED,
-    "With `force_destroy` set, moving a bucket's declaration to another region would delete the "
-    "bucket's objects everywhere. Declare the bucket in both regions, run `up`, and then remove "
-    "the old declaration.",
+    _IN_PLACE,
+    "If a bucket's declaration moves to another replicating region, the bucket keeps its objects.",
 )
 IDENTITY_MOVE = Change(
     (
@@ -109,9 +107,9 @@ IDENTITY_MOVE = Change(
         f"{_REGION}.oidc_providers[].url",
     ),
     _REFUSED,
-    "You cannot move an IAM resource to another region in a single step, because the resource "
-    "would end up deleted in all replicating regions. First remove the resource and run `up`. "
-    "Then re-create it by declaring it in the other region and running `up` again.",
+    "You cannot move a user or an IAM resource to a region that the same `up` adds, because the "
+    "empty region would create it again. First add the region, and wait until it has caught up. "
+    "Then move the declaration, and run `up` again.",
 )
 
 CHANGES = (
@@ -279,6 +277,7 @@ CHANGES = (
         "buckets and is not replicated.",
         ("s3_region",),
     ),
+    BUCKET_MOVE,
     REGION_REMOVAL,
     S3_REGION,
     SUBSTRATE,
@@ -286,7 +285,6 @@ CHANGES = (
     MEMBERSHIP,
     HOST_MOVE,
     SINGLE_DATA_DIRECTORY,
-    BUCKET_MOVE,
     IDENTITY_MOVE,
 )
 

@@ -425,6 +425,7 @@ class RegionProviderArgs:
     Attributes:
         other_endpoints: The endpoints of the region's other nodes, separated by spaces.
         authority: The region's CA certificate, or None for the public CAs.
+        declared_elsewhere: The contents to keep. See `provider/guards/shared_contents.py`.
     """
 
     endpoint: pulumi.Input[str]
@@ -433,6 +434,7 @@ class RegionProviderArgs:
     secret_access_key: pulumi.Input[str]
     other_endpoints: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
+    declared_elsewhere: str | None = None
 
 
 class RegionProvider(pulumi.ProviderResource):

@@ -63,6 +63,7 @@ from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.guards.restore_pause import RestorePauseKind
+from rucket_platform.provider.guards.shared_contents import SharedContents
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
@@ -139,6 +140,7 @@ class RucketProvider(Provider):
         self._substrate = substrate
         self._connection: Connection | None = None
         self._guard = DataGuard(HelmReleases())
+        self._shared = SharedContents({})
         self._kinds = _by_token(_kinds(substrate, self._guard, None))
         # The resources that the program still declares. `pulumi up --replace` creates first,
         # which adopts the existing resource. It then deletes the old record with the same ID, in
@@ -161,6 +163,7 @@ class RucketProvider(Provider):
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
         """Bind this instance to a region if the configuration specifies an endpoint."""
         args = from_engine(request.args)
+        self._shared = SharedContents(args)
         given = [key for key in _CONNECTION_KEYS if args.get(key) is not None]
         if given and not is_unknown(args):
             missing = [key for key in _CONNECTION_KEYS if key not in given]
@@ -289,10 +292,13 @@ class RucketProvider(Provider):
         return UpdateResponse(to_engine(new_state, kind.secrets))
 
     async def delete(self, request: DeleteRequest) -> None:
-        """Remove a resource, unless its replacement has adopted it."""
+        """Remove a resource, unless its replacement or another region has adopted it."""
         if _key(request.urn, request.resource_id) in self._in_use:
             return
         kind = self._kind(request.type)
+        if self._shared.keeps(kind.token, request.resource_id):
+            _logger.warning("%s was kept, because another region declares it.", request.resource_id)
+            return
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))

@@ -60,6 +60,7 @@ class DataGuard:
         declared = {region.name: region for region in after}
         self._declared |= declared
         remaining = [declared[old.name] for old in before if old.name in declared]
+        added = [region for region in after if region not in remaining]
         refusals = []
         for old in before:
             deployed = DeployedRegion(old, self._releases)
@@ -69,8 +70,7 @@ class DataGuard:
                 elif old.name in declared:
                     self._check_region(old, declared[old.name], deployed)
                     _check_membership(old, declared[old.name], deployed)
-                    _check_buckets(old, declared[old.name], after)
-                    _check_identities(old, after)
+                    self._check_identities(old, declared[old.name], added)
                 else:
                     self._check_removal(old, remaining, deployed)
             except ResourceRefused as error:
@@ -122,6 +122,17 @@ class DataGuard:
                 "regions in the stack file."
             )
         self._require_expendable(old, deployed, rows.REGION_REMOVAL, advice)
+
+    def _check_identities(
+        self, old: RegionLayout, new: RegionLayout, added: Iterable[RegionLayout]
+    ) -> None:
+        """Refuse to move identities to a region that cannot have received them yet."""
+        dropped = {*old.identities} - {*new.identities} if old.replicas and new.replicas else set()
+        for region in added:
+            moved = sorted(dropped & {*region.identities})
+            if moved and not DeployedRegion(region, self._releases).exists:
+                advice = f"The change would move these identities to region {region.name}: "
+                raise _refusal(old, rows.IDENTITY_MOVE, f"{advice}{', '.join(moved)}.")
 
     def _changes_volumes(
         self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
@@ -210,25 +221,6 @@ def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRe
         )
     if old.name not in lost_regions():
         raise _refusal(old, rows.MEMBERSHIP, discard_data_advice([old.name]))
-
-
-def _check_buckets(old: RegionLayout, new: RegionLayout, regions: Sequence[RegionLayout]) -> None:
-    replicated_buckets = {name for region in regions if region.replicas for name in region.buckets}
-    for name, is_deleted in old.buckets.items():
-        if is_deleted and name not in new.buckets and name in replicated_buckets:
-            raise _refusal(old, rows.BUCKET_MOVE, f"The affected bucket is {name}.")
-
-
-def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> None:
-    for region in regions:
-        moved = sorted({*old.identities} & {*region.identities})
-        if moved and region.name != old.name and old.replicas and region.replicas:
-            raise _refusal(
-                old,
-                rows.IDENTITY_MOVE,
-                f"The change would move these IAM resources to region {region.name}: "
-                f"{', '.join(moved)}.",
-            )
 
 
 def _rename_refusal(old: RegionLayout) -> str:

@@ -43,7 +43,8 @@ class RegionLayout:
         hosts: The properties of each node's host.
         volumes: The chart values that decide which volumes the pods use.
         buckets: For each declared bucket, whether removing the declaration deletes the objects.
-        identities: The declared IAM resources, such as ``groups/ops``, in lower case.
+            Only earlier releases read this field from the state.
+        identities: The declared accounts and IAM resources, such as ``groups/ops``, in lower case.
     """
 
     name: str

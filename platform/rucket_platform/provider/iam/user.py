@@ -11,6 +11,7 @@ last update. Otherwise, any values that were set manually are left unchanged.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from rucket_platform.clients.iam import IamUserRecord
 
 _OPTIONAL = ("policies", "boundary", "tags")
+
+_logger = logging.getLogger(__name__)
 
 
 class IamUserKind:
@@ -113,9 +116,17 @@ class IamUserKind:
             _apply(iam, record, inputs, _declared(state) | _declared(inputs))
             if record.access_key_ids and not state:
                 state = {"access_keys": self._saved_keys(inputs)}
-            keys = _known_keys(state, record)[-count:] if count else []
+            known = _known_keys(state, record)
+            keys = known[-count:] if count else []
             for access_key_id in {*record.access_key_ids} - {key["access_key_id"] for key in keys}:
                 iam.delete_access_key(resource_id, access_key_id)
+                if all(key["access_key_id"] != access_key_id for key in known):
+                    _logger.warning(
+                        "Deleted access key %s of IAM user %s, because the stack has no record of "
+                        "that key. Switch its clients to a key from the stack's outputs.",
+                        access_key_id,
+                        resource_id,
+                    )
             keys += [asdict(iam.create_access_key(resource_id)) for _ in range(count - len(keys))]
         return {**inputs, "user_id": record.user_id, "access_keys": keys}
 

@@ -141,16 +141,20 @@ NEEDS_A_NAME = [
     (rows.HOST_MOVE, on_host("127.0.0.1"), on_host("127.0.0.2")),
     (rows.SINGLE_DATA_DIRECTORY, EU, stack(region(node={"devices": [{"path": "new"}]}))),
 ]
+IDENTITIES = [
+    {"groups": [{"name": "ops"}]},
+    {"users": [{"name": "app", "iam": True}]},
+    {"users": [{"name": "alice"}]},
+]
 ALWAYS_REFUSED = [
     (rows.S3_REGION, EU, stack(region(s3_region="europe"))),
-    (rows.BUCKET_MOVE, BOTH, stack(region(), region("us", buckets=FORCED), replicate=True)),
     *(
         (
             rows.IDENTITY_MOVE,
-            stack(region(**declared), region("us"), replicate=True),
+            stack(region(**declared), replicate=True),
             stack(region(), region("us", **declared), replicate=True),
         )
-        for declared in ({"groups": [{"name": "ops"}]}, {"users": [{"name": "app", "iam": True}]})
+        for declared in IDENTITIES
     ),
 ]
 
@@ -205,6 +209,15 @@ def test_some_changes_are_refused_even_for_a_named_region(
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu")
 
     assert row.text in _refusal(lambda: deployed.check(before, after))
+
+
+@pytest.mark.parametrize("declared", [{"buckets": FORCED}, *IDENTITIES])
+def test_declarations_may_move_to_a_deployed_region(deployed, declared):
+    original = stack(region(**declared), region("us"), replicate=True)
+    refused_removal = stack(region("us", **declared), replicate=True)
+
+    deployed.check(original, stack(region(), region("us", **declared), replicate=True))
+    deployed.check(refused_removal, original)
 
 
 def test_a_region_without_buckets_may_be_renamed_and_removed(deployed: Deployed) -> None:

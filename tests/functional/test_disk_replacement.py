@@ -153,6 +153,9 @@ def test_a_cluster_node_refills_an_empty_disk_without_a_command(tmp_path):
         assert list(slot.path.iterdir()) == []
         slot.insert("second")
         _await_states(server, "ok")
+        # Compaction would work on the disk that is swapped in below, until the next device check.
+        paused = run_rucket("admin", "job", "pause", "compaction", "-e", server.endpoint)
+        assert paused.returncode == 0, paused.stderr
         _put(cluster.client("one"), NEW[6:])
         wait_until(lambda: _stored(slot.path) == {*OLD, *NEW}, "the new disk is refilled")
 

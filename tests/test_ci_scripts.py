@@ -211,3 +211,20 @@ def test_shards_divide_the_test_files(tmp_path):
     assert shard("1/2") == ["test_a.py:", "2", "test_c.py:", "2"]
     assert shard("2/2") == ["test_b.py:", "2"]
     assert "expected a shard such as 2/4, but got '3/2'" in shard("3/2")
+
+
+@pytest.mark.parametrize("code", [0, 1, pytest.ExitCode.NO_TESTS_COLLECTED])
+@pytest.mark.parametrize("shard", ["", "1/3"])
+def test_only_a_shard_of_the_deployment_tests_may_lack_container_tests(tmp_path, shard, code):
+    for name in ("Makefile", "platform"):
+        (tmp_path / name).symlink_to(REPOSITORY / name)
+    python = tmp_path / ".venv/bin/python"
+    python.parent.mkdir(parents=True)
+    python.write_text(f"#!/bin/sh\nexit {code}\n")
+    python.chmod(0o755)
+    command = ["make", "--old-file=tools", "deploy-test-all", "PYTEST=true", f"SHARD={shard}"]
+
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, check=False)
+
+    is_empty_shard = bool(shard) and code == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert (done.returncode == 0) == (code == 0 or is_empty_shard)

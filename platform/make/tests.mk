@@ -59,7 +59,8 @@ deploy-test: tools ## Test deployment with the real Pulumi engine: create, updat
 .PHONY: deploy-test-all
 deploy-test-all: tools ## Run all deployment tests, including the long tests, with processes and containers
 	@$(PYTEST) tests/deploy $(DEPLOYING) $(SHARDING)
-	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING) $(SHARDING)
+	# A shard may have no container tests, for which pytest exits with 5.
+	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING) $(SHARDING) $(if $(SHARD),|| test $$? = 5)
 
 .PHONY: containers-test
 containers-test: tools ## Test the image and nodes in containers (as root, installs and starts Docker if it is missing)

@@ -96,7 +96,8 @@ class DeviceRecovery:
     def detect_loss(self, number: int) -> None:
         """Flags a device as lost if its path no longer leads to its disk."""
         if (device := self._find(number)) is not None:
-            self._is_mounted(device)
+            # Another process may be registering a new disk, and then holds the registry's lock.
+            self._is_mounted(device, may_register=False)
 
     def check(self, number: int, *, replaces: bool) -> Presence:
         """Flags a device that has disappeared, and restores a device that has come back.
@@ -150,7 +151,7 @@ class DeviceRecovery:
         usable = (each for each in registry if each.device_id and each.use is not DeviceUse.REMOVED)
         return next((each for each in usable if each.number == number), None)
 
-    def _is_mounted(self, device: KnownDevice) -> bool:
+    def _is_mounted(self, device: KnownDevice, *, may_register: bool = True) -> bool:
         """Returns whether the path leads to the device's disk. If not, flags the device as lost."""
         try:
             identity = read_identity(self._disk, posixpath.join(device.path, IDENTITY_NAME))
@@ -165,7 +166,7 @@ class DeviceRecovery:
         else:
             if identity.device_id == device.device_id:
                 return True
-            if identity.device_id == device.replaced().device_id:
+            if may_register and identity.device_id == device.replaced().device_id:
                 self._register_replacement(device)
                 return True
             reason = "the disk of another device is mounted at its path"

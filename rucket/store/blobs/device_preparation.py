@@ -44,7 +44,13 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model import layout
-from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError, StorageFullError
+from rucket.model.errors import (
+    CorruptionError,
+    DataDirectoryError,
+    DeviceError,
+    DeviceUnavailableError,
+    StorageFullError,
+)
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_records import (
@@ -168,7 +174,9 @@ def update_registry_entry(
         lock = disk.open(path, writable=True)
     try:
         if not lock.try_lock():
-            raise DeviceError(f"{paths.registry} is being changed by another process. Try again")
+            raise DeviceUnavailableError(
+                f"{paths.registry} is being changed by another process. Try again"
+            )
         devices = read_registry(disk, paths)
         changed = [change(each) if each.number == number else each for each in devices]
         write_registry(disk, paths, changed)

@@ -10,6 +10,7 @@ import pytest
 from rucket.config.storage import StorageSettings
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.devices import recovery
+from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import DeviceWatch, open_node_devices, prepare_node_devices
 from rucket.devices.recovery import DeviceRecovery
 from rucket.model.errors import (
@@ -18,6 +19,7 @@ from rucket.model.errors import (
     DeviceUnavailableError,
     InvalidRequest,
 )
+from rucket.store.blobs import device_preparation
 from rucket.store.blobs.blob_ids import new_file_blob_id
 
 
@@ -175,3 +177,21 @@ def test_a_replacement_that_a_crash_interrupts_is_completed_at_the_next_start(no
     prepare_node_devices(node.storage)
 
     assert DeviceWatch(str(node.storage.data_dir)).check(1).state == "ok"
+
+
+def test_admin_requests_tolerate_a_process_that_is_registering_a_new_disk(node, monkeypatch):
+    gateway = DeviceAdministration(node.storage.directory)
+    write_registry, states = device_preparation.write_registry, []
+
+    def write_during_requests(*arguments):
+        states.append(gateway.check(1).state)
+        for request in (gateway.replace, gateway.forget):
+            with pytest.raises(DeviceUnavailableError, match="Try again"):
+                request(1)
+        write_registry(*arguments)
+
+    node.unmount()
+    node.mount_empty()
+    monkeypatch.setattr(device_preparation, "write_registry", write_during_requests)
+
+    assert (node.check(), states) == ("ok", ["lost"])

@@ -70,9 +70,9 @@ class DataGuard:
                 elif old.name in declared:
                     self._check_region(old, declared[old.name], deployed)
                     _check_membership(old, declared[old.name], deployed)
-                    self._check_identities(old, declared[old.name], added)
                 else:
                     self._check_removal(old, remaining, deployed)
+                self._check_identities(old, remaining, added)
             except ResourceRefused as error:
                 refusals.append(str(error))
         if refusals:
@@ -124,10 +124,12 @@ class DataGuard:
         self._require_expendable(old, deployed, rows.REGION_REMOVAL, advice)
 
     def _check_identities(
-        self, old: RegionLayout, new: RegionLayout, added: Iterable[RegionLayout]
+        self, old: RegionLayout, remaining: Sequence[RegionLayout], added: Iterable[RegionLayout]
     ) -> None:
         """Refuse to move identities to a region that cannot have received them yet."""
-        dropped = {*old.identities} - {*new.identities} if old.replicas and new.replicas else set()
+        if not old.replicas or not any(region.replicas for region in remaining):
+            return
+        dropped = {*old.identities}.difference(*(region.identities for region in remaining))
         for region in added:
             moved = sorted(dropped & {*region.identities})
             if moved and not DeployedRegion(region, self._releases).exists:

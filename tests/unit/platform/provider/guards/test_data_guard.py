@@ -220,6 +220,15 @@ def test_declarations_may_move_to_a_deployed_region(deployed, declared):
     deployed.check(refused_removal, original)
 
 
+@pytest.mark.parametrize("declared", IDENTITIES)
+def test_identities_cannot_move_from_a_removed_region_to_a_new_region(deployed, declared):
+    ap = region("ap", {"port": 3000, "metrics_port": 3001}, **declared)
+    before = stack(region(**declared), region("us"), replicate=True)
+    after = stack(region("us"), ap, replicate=True)
+
+    assert rows.IDENTITY_MOVE.text in _refusal(lambda: deployed.check(before, after))
+
+
 def test_a_region_without_buckets_may_be_renamed_and_removed(deployed: Deployed) -> None:
     deployed.buckets.clear()
 

@@ -35,10 +35,10 @@ class Stack:
         self.client("eu").put_object(Bucket="photos", Key="cat.jpg", Body=b"miaow")
         wait_until(lambda: self._can_read("us"), timeout_s=120, description="the object to arrive")
 
-    def run(self, command, expect=0, **contents):
+    def run(self, command, expect=0, extra=None, **contents):
         regions = [self._regions[name] | declared for name, declared in contents.items()]
         self._project.declare({"replicate": True, "regions": regions})
-        return self._project.run(command, expect=expect)
+        return self._project.run(command, expect=expect, extra=extra)
 
     def client(self, name, user=None):
         return s3_client(self._outputs[name], *self.users.get(user, ()))
@@ -106,3 +106,24 @@ def test_the_deletion_of_an_adopted_users_unsaved_key_is_reported(project):
     up = stack.run("up", us=_CONTENTS)
 
     assert f"Deleted access key {key['access_key_id']} of IAM user App" in up.err
+
+
+def test_a_dead_region_is_given_up_while_another_region_declares_the_contents(project):
+    stack = Stack(project)
+    stack.run("up", eu={}, us=_CONTENTS)
+    project.kill_node("eu", "eu-1")
+
+    stack.run("up", extra={"RUCKET_LOST_REGIONS": "eu"}, us=_CONTENTS)
+
+    stack.assert_intact(declared_in="us")
+
+
+def test_an_account_is_deleted_if_all_regions_drop_it_at_once(project):
+    stack = Stack(project)
+    stack.run("up", eu=_CONTENTS, us={"users": [{"name": "alice"}]})
+
+    stack.run("up", eu={}, us={})
+
+    for name in ("eu", "us"):
+        with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+            stack.client(name, "alice").list_buckets()

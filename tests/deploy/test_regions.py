@@ -95,13 +95,13 @@ def test_only_a_key_that_stops_working_is_reported_as_removed(project):
     assert "bucket eu-photos would be removed from the stack\n" in preview.err
     assert "access keys of us-bob would be removed\n" in preview.err
     assert "access keys of eu-alice removed from the stack\n" in up.err
-    assert "access keys of us-shared removed from the stack\n" in up.err
+    assert "access keys of us-shared removed\n" in up.err
     assert "access keys of us-bob removed\n" in up.err
     s3_client(outputs["us"]).head_bucket(Bucket="photos")
     alice.list_buckets()
-    both.list_buckets()
-    with pytest.raises(ClientError, match="InvalidAccessKeyId"):
-        bob.list_buckets()
+    for revoked in (bob, both):
+        with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+            revoked.list_buckets()
 
 
 @pytest.mark.slow

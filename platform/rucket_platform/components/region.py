@@ -307,6 +307,7 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
+            # Regions may disagree about `force_destroy`, so only a sole declaration can erase.
             is_retained = bucket.is_retained or self._is_declared_elsewhere(bucket)
             resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
@@ -330,8 +331,6 @@ class Region(pulumi.ComponentResource):
                 "access_keys": pulumi.Output.secret(iam.access_keys),
             }
         args = UserArgs(user.name, user.display_name, user.email)
-        if self._is_declared_elsewhere(user):
-            opts = _retained(opts)
         resource = User(name, args, opts)
         with_user = pulumi.ResourceOptions(depends_on=[resource])
         keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))
@@ -384,7 +383,7 @@ class Region(pulumi.ComponentResource):
             if any(layout["name"] == region.name for region in regions)
         ]
 
-    def _is_declared_elsewhere(self, declared: topology.Bucket | topology.User) -> bool:
+    def _is_declared_elsewhere(self, declared: topology.Bucket) -> bool:
         shared = self._args.deployment
         return shared is not None and shared.topology.is_declared_elsewhere(
             declared, self._args.region
@@ -468,10 +467,7 @@ def _key_outputs(keys: UserKeys, index: int) -> dict[str, pulumi.Output[Any]]:
 
 
 def _retained(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
-    """Return options that keep a bucket or user on the server when its resource is deleted.
-
-    This is needed if another replicating region declares the same bucket or user.
-    """
+    """Return options that keep a bucket or key on the server when its resource is deleted."""
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(retain_on_delete=True))
 
 

@@ -344,7 +344,8 @@ class RucketProvider(Provider):
             status = AdminClient(require_connection(self._connection)).geo_status()
             if status.is_joined and len(lost_regions()) <= len(status.peers):
                 return False  # A surviving region restores the resource.
-        found = kind.read(resource_id, state, state)
+        inputs = {key: state[key] for key in kind.inputs if key in state}
+        found = kind.read(resource_id, state, inputs)
         return found is None or (bool(state.get("access_keys")) and not found.state["access_keys"])
 
     def _kind(self, types: str) -> ResourceKind:

@@ -30,9 +30,7 @@ def declared_elsewhere(topology: Topology, region: str) -> str | None:
     """Return the setting for a region's provider, or None if the provider has nothing to keep."""
     if not topology.replicate:
         return None
-    entries = {entry for one in topology.regions for entry in _entries(one)}
-    # While a region declares a bucket itself, the region may still delete the bucket's routing.
-    entries -= {*_entries(topology.region_named(region))}
+    entries = {entry for one in topology.regions if one.name != region for entry in _entries(one)}
     return " ".join(sorted(entries)) or None
 
 

@@ -73,3 +73,5 @@ GRANT_TIMES_VERSION: Final = 8  # Earlier states keep their end times and delete
 PERMISSION_STATUS_VERSION: Final = 8  # A restriction lane stores its peer's pending grants.
 EVENT_LOSSES_VERSION: Final = 8  # The index records when the event stream last lost events.
 SLOTS_VERSION: Final = 8  # A node may hold several fragments of a blob, each on another disk.
+
+GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regions.

@@ -37,7 +37,11 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
-from rucket.service.region_support import regions_without_iam_records
+from rucket.service.region_support import (
+    PEER_VERSION,
+    regions_without_guarantees,
+    regions_without_iam_records,
+)
 from rucket.state import job_controls
 from rucket.state.changes import EntityChange
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -275,6 +279,12 @@ KINDS_OF_NOTES = (
             regions_without_iam_records(r.index, ["eu"]),
             iam_support_note(r.index, "geo/eu", 8),
         ),
+    ),
+    Kind(
+        "geo/eu",
+        "version",
+        lambda r: r.store("geo/eu", PEER_VERSION.update(9)),
+        lambda r: regions_without_guarantees(r.index, ["eu"]),
     ),
     Kind(
         "geo/eu",

@@ -6,6 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
@@ -20,6 +21,8 @@ from rucket.service.geo.progress.watermarks import (
     replicated_to_targets,
 )
 from rucket.service.identity.root_key import root_key_checksum
+from rucket.service.region_support import PEER_VERSION
+from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -91,6 +94,7 @@ class Handshakes:
             await record_backfill(self._ports.gateway, name, self.peer_version)
             await self._record_sent(handshake.told)
         await self._record_iam_support()
+        await self._record_version()
         await self._record_target_progress()
         return handshake
 
@@ -106,6 +110,15 @@ class Handshakes:
             note = iam_support_note(snapshot, self._ports.stream, self.peer_version)
         if note is not None:
             await self._ports.commit_notes(note)
+
+    async def _record_version(self) -> None:
+        """Records the other region's cluster version, which every gateway needs."""
+        with self._ports.gateway.index.snapshot() as snapshot:
+            if cluster_version(snapshot) < GUARANTEES_VERSION:
+                return
+            recorded = PEER_VERSION.read(snapshot, self._ports.stream)
+        if recorded != self.peer_version:
+            await self._ports.commit_notes(PEER_VERSION.update(self.peer_version))
 
     async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
         """Periodically records the other region's replication progress.

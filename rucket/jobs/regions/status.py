@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.service.geo.progress import stream_notes
 from rucket.service.geo.progress.stream_notes import (
     STATE,
     StreamState,
@@ -38,7 +39,7 @@ class Phase(enum.Enum):
     FOLLOWING = "following"
     FILLING = "filling"
     WAITING = "waiting"
-    UNREACHABLE = "unreachable"
+    UNREACHABLE = stream_notes.UNREACHABLE
     REFUSED = "refused"
 
 

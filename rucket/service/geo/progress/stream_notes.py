@@ -15,6 +15,8 @@ from rucket.state.notes import RAW, Note, packed, unsigned
 
 STREAM_PREFIX: Final = REGION_STREAM_PREFIX
 STREAMS: Final = STREAM_PREFIX + "*"
+UNREACHABLE: Final = "unreachable"
+"""The state of a stream whose last request got no response."""
 
 
 class StreamState(Record, frozen=True):

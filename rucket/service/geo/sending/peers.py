@@ -14,7 +14,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+RESPONSE_TIMEOUT_S: Final = 3.0
+"""The time within which a reachable region responds (`rucket.service.geo.sending.reachability`)."""
+
 _PENDING_CALLS_MAX: Final = 4096
+_PROBE_PAUSE_S: Final = 0.5
 
 
 class Peer:
@@ -28,6 +32,7 @@ class Peer:
         messages: Runs calls that the other region completes without calling any region.
         decisions: Runs conditional writes that the other region commits.
         requests: Runs forwarded client requests.
+        is_unresponsive: Whether `ask` has timed out, and the region has not responded since.
     """
 
     def __init__(
@@ -38,7 +43,42 @@ class Peer:
         self.messages = messages
         self.decisions = decisions
         self.requests = requests
+        self.is_unresponsive = False
         self._pending_count = 0
+
+    async def ask(self, work: Callable[..., T], *arguments: Any) -> T:
+        """Makes a call that a client request can do without.
+
+        After a timeout, handshakes run in the background until the region responds again, so that
+        no further request waits for it.
+
+        Raises:
+            RegionUnreachableError: The region is unresponsive. The call may still take effect.
+            RegionRejectedError: The region refused the call.
+        """
+        if self.is_unresponsive:
+            raise RegionUnreachableError(f"region {self.name} is not responding")
+        try:
+            return await self.call(self.messages, RESPONSE_TIMEOUT_S, work, *arguments)
+        except RegionUnreachableError as error:
+            if isinstance(error.__cause__, TimeoutError) and not self.is_unresponsive:
+                self.is_unresponsive = True
+                self.messages.spawn(self._probe(), "probe region")
+            raise
+
+    async def _probe(self) -> None:
+        """Waits until a call no longer times out. A call that fails at once delays no request."""
+        try:
+            while True:
+                try:
+                    await self.call(self.messages, RESPONSE_TIMEOUT_S, self.region.handshake, "")
+                except OperatingError as error:
+                    if isinstance(error.__cause__, TimeoutError):
+                        await self.messages.sleep(_PROBE_PAUSE_S)
+                        continue
+                return
+        finally:
+            self.is_unresponsive = False
 
     async def call(
         self, pool: Tasks, timeout_s: float, work: Callable[..., T], *arguments: Any

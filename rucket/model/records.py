@@ -252,6 +252,22 @@ class BucketInfo(Record, frozen=True):
     configurations: dict[str, bytes] = {}
 
 
+class Incarnation(Record, frozen=True):
+    """One creation of a bucket (`rucket.state.buckets.incarnations`).
+
+    Attributes:
+        settings: the time of the last change to each configuration, and the document or None.
+        revived_hlc: when a region last found objects that had outlived the bucket's deletion.
+        former_names: the names that the bucket has lost to the buckets of other accounts.
+    """
+
+    owner_id: str
+    created_hlc: Hlc
+    settings: dict[str, tuple[Hlc, bytes | None]] = {}
+    revived_hlc: Hlc = 0
+    former_names: tuple[str, ...] = ()
+
+
 class BucketState(Record, frozen=True):
     """The state of a bucket as replicated between regions.
 
@@ -263,6 +279,7 @@ class BucketState(Record, frozen=True):
         changed: the time at which each configuration was last changed or deleted.
         removed: for each owner, when that owner's bucket with this name was last deleted.
         last_access_settings: see `rucket.state.buckets.last_access_settings`.
+        incarnations: see `rucket.state.buckets.incarnations`.
     """
 
     name: str
@@ -272,6 +289,7 @@ class BucketState(Record, frozen=True):
     changed: dict[str, Hlc] = {}
     removed: dict[str, Hlc] = {}
     last_access_settings: dict[str, tuple[Hlc, bytes | None]] = {}
+    incarnations: tuple[Incarnation, ...] = ()
 
 
 class QuotaCounters(Record, frozen=True):

@@ -213,11 +213,11 @@ def apply_command(
         case AbortMultipartUpload():
             return multipart_rules.abort_upload(command, hlc, transaction, removal)
         case CreateBucket():
-            return bucket_rules.create_bucket(command, hlc, transaction)
+            return bucket_merging.create_bucket(command, hlc, transaction)
         case DeleteBucket():
             return bucket_merging.delete_bucket(command, hlc, transaction, removal)
         case PutBucketConfiguration():
-            return bucket_rules.put_configuration(command, hlc, transaction)
+            return bucket_merging.put_configuration(command, hlc, transaction)
         case GiveBucket():
             return bucket_rules.transfer_bucket(command, hlc, transaction)
         case PutBucketVersioning():

@@ -48,7 +48,7 @@ from rucket.state.rows import (
     prefix_end,
     versions_prefix,
 )
-from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.user_commands import needs_resend
 from rucket.state.versions.expirations import marker_name
 from rucket.state.versions.lock_history import has_locks
@@ -285,7 +285,8 @@ def find_changed_bucket(snapshot: Snapshot, change: BucketChange) -> BucketState
     state = bucket_state(snapshot, change.name)
     if state is None or change.changed_hlc is None:
         return state
-    removed_hlc = state.hlc if state.bucket is None else removed_hlc_of(state, state.bucket)
+    # The deleted bucket may have had another owner than the bucket that has taken its name.
+    removed_hlc = state.hlc if state.bucket is None else max(state.removed.values(), default=0)
     return state if removed_hlc <= change.changed_hlc else None
 
 

@@ -36,6 +36,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.buckets.compatibility import compatibility_of
 from rucket.model.buckets.configurations import LIFECYCLE
 from rucket.model.buckets.replication import REPLICATION
+from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
@@ -214,7 +215,7 @@ class LifecyclePass:
         buckets = [
             each
             async for each in iter_buckets(self._context)
-            if LIFECYCLE in each.configurations or self._expires_uploads(each)
+            if active_lifecycle(each) is not None or self._expires_uploads(each)
         ]
         self._resumed = self._progress.begin(buckets[0].name if buckets else "")
         position = self._resumed.position
@@ -269,7 +270,7 @@ class LifecyclePass:
 
         Yields the last completed key after each page.
         """
-        document = bucket.configurations.get(LIFECYCLE)
+        document = active_lifecycle(bucket)
         if document is None:
             return
         rules = rules_of(document)
@@ -497,7 +498,7 @@ class LifecyclePass:
         return () if days is None else (due_ms(since_ms, days, self._day_ms),)
 
     async def _scan_uploads(self, bucket: BucketInfo, actions: BucketActions) -> None:
-        document = bucket.configurations.get(LIFECYCLE)
+        document = active_lifecycle(bucket)
         rules = () if document is None else rules_of(document).enabled
         limits = [
             (rule, rule.abort_incomplete_multipart_upload.days_after_initiation)

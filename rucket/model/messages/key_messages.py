@@ -21,7 +21,7 @@ from rucket.model.messages.region_messages import (  # noqa: TC001 -- msgspec re
     Result,
     SentVersion,
 )
-from rucket.model.records import Record, VersionName
+from rucket.model.records import BucketState, Record, VersionName
 
 OBJECTS_PER_REQUEST_MAX: Final = 200
 
@@ -44,6 +44,17 @@ class HistoryPosition(Record, frozen=True):
     suffix: bytes = b""
 
 
+class BucketDeletion(Record, frozen=True):
+    """A step in the deletion of a bucket (`rucket.service.geo.requests.bucket_deletion`).
+
+    Attributes:
+        state: the state after the deletion, or None if the deletion must not be merged yet.
+    """
+
+    owner_id: str
+    state: BucketState | None = None
+
+
 class KeyRequest(Record, frozen=True):
     """Requests the current state of some objects in one bucket.
 
@@ -54,6 +65,7 @@ class KeyRequest(Record, frozen=True):
             region.
         history_from: requests all versions and tombstones of the keys instead, starting at this
             position in the first key (`rucket.service.geo.recovery.key_histories`).
+        deletion: requests only the tombstones of the objects, and some of the bucket's versions.
     """
 
     batch: Batch
@@ -62,6 +74,7 @@ class KeyRequest(Record, frozen=True):
     with_data: bool = False
     wanted: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)] = ()
     history_from: HistoryPosition | None = None
+    deletion: BucketDeletion | None = None
 
 
 class KeyReply(Record, frozen=True):

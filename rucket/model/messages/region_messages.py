@@ -246,6 +246,8 @@ class Batch(Record, frozen=True):
         order: set if the batch overtakes object data
             (`rucket.service.geo.permissions.early_changes`).
         pending: the grants that have not taken effect in the sending region, if there are any.
+        is_unordered: set if the batch may overtake the deletions of objects. The receiver then does
+            not take the deletion of a bucket from it, because the bucket would reappear.
     """
 
     region: str
@@ -255,6 +257,7 @@ class Batch(Record, frozen=True):
     told_after: StreamPosition | None = None
     order: GrantOrder | None = None
     pending: PendingChanges | None = None
+    is_unordered: bool = False
 
 
 @enum.unique

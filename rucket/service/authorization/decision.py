@@ -21,7 +21,8 @@ evaluates the identity-based policies, the permissions boundary and the session 
 the same for trust policies and for actions that have no resource-based policy.
 
 While a grant from another region is pending, a request must also pass the permissions that the
-grant replaced (`rucket.state.grants.ordering`).
+grant replaced (`rucket.state.grants.ordering`). A bucket that has met another bucket with the same
+name restricts requests too (`rucket.state.buckets.suspended_settings`).
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".
@@ -47,6 +48,7 @@ from rucket.model.buckets.configurations import (
     bucket_tagging,
     find_configuration,
 )
+from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION, former_names
 from rucket.model.errors import AccessDenied
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.names import BUCKET_ARN_PREFIX
@@ -67,6 +69,7 @@ from rucket.service.authorization.earlier_states import (
     EarlierPrincipal,
     may_have_policy,
     states_of_bucket,
+    states_of_incarnations,
 )
 from rucket.service.authorization.key_spellings import restricted_spellings
 
@@ -377,6 +380,13 @@ def decide(
             for each in states_of_access(access)
             for state in states_of_bucket(bucket, each.requester.since_hlc)
         )
+    if SUSPENSION in bucket.configurations:
+        return strictest(
+            decide(access, state, metadata, is_for_account=is_for_account)
+            for state in states_of_incarnations(bucket)
+        )
+    if FORMER_NAMES in bucket.configurations:
+        return _decide_under_all_names(access, bucket, metadata, is_for_account=is_for_account)
     if COMPATIBILITY in bucket.configurations and (others := restricted_spellings(access, bucket)):
         documents = {
             name: it for name, it in bucket.configurations.items() if name != COMPATIBILITY
@@ -393,6 +403,21 @@ def decide(
     if is_for_account or access.requester.is_unrestricted:
         return verdict.account
     return apply_requester_policies(access, BUCKET_ARN_PREFIX + resource, context, verdict)
+
+
+def _decide_under_all_names(
+    access: Access, bucket: BucketInfo, metadata: ObjectMetadata | None, *, is_for_account: bool
+) -> Decision:
+    """Decides a request to a renamed bucket. Its former names only restrict the request."""
+    documents = {name: it for name, it in bucket.configurations.items() if name != FORMER_NAMES}
+    states = (
+        msgspec.structs.replace(bucket, name=name, configurations=documents)
+        for name in (bucket.name, *former_names(bucket))
+    )
+    own, *former = (decide(access, it, metadata, is_for_account=is_for_account) for it in states)
+    # An Allow with NotResource may have been written to exclude the bucket by its former name.
+    needs_allow = own.statement is not None and own.statement.excludes_resources
+    return strictest((own, *(each for each in former if needs_allow or each.is_explicit_deny)))
 
 
 def states_of_access(access: Access) -> list[Access]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.buckets.configurations import POLICY
+from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION, suspension_of
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.service.authorization.principal_keys import principal_values
 from rucket.state.grants.ordering import EARLIER_ACCESS_CODEC
@@ -38,8 +39,25 @@ class EarlierPrincipal(msgspec.Struct):
 
 
 def may_have_policy(bucket: BucketInfo) -> bool:
-    """Returns whether a current or earlier bucket policy could deny the owner's request."""
-    return POLICY in bucket.configurations or EARLIER_ACCESS in bucket.configurations
+    """Returns whether a bucket policy, or a Deny for a former name, could apply to the owner."""
+    documents = bucket.configurations
+    return bool(documents) and (POLICY in documents or has_other_states(bucket))
+
+
+def has_other_states(bucket: BucketInfo) -> bool:
+    """Returns whether a request must pass more than a bucket's current settings and name."""
+    documents = bucket.configurations
+    return EARLIER_ACCESS in documents or SUSPENSION in documents or FORMER_NAMES in documents
+
+
+def states_of_incarnations(bucket: BucketInfo) -> list[BucketInfo]:
+    """Returns a bucket with its own settings, and then with those of each bucket merged into it."""
+    states = []
+    for other in ({}, *suspension_of(bucket).states):
+        merged = {**bucket.configurations, **other, SUSPENSION: None}
+        documents = {name: value for name, value in merged.items() if value is not None}
+        states.append(msgspec.structs.replace(bucket, configurations=documents))
+    return states
 
 
 def states_of_bucket(bucket: BucketInfo, since_hlc: int = 0) -> list[BucketInfo]:

@@ -12,11 +12,13 @@ import msgspec
 
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.buckets.configurations import POLICY
+from rucket.model.buckets.suspensions import former_names
+from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.condition_keys import EXISTING_TAG
 from rucket.policy.identity_policy import read_identity_policy
 from rucket.policy.policy_conditions import lookup
-from rucket.service.authorization.earlier_states import states_of_bucket
+from rucket.service.authorization.earlier_states import states_of_bucket, states_of_incarnations
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -75,10 +77,13 @@ def relevant_statements(
         policies += (policy for layer in requester.limits for policy in layer)
         if (identity := requester.identity) is not None:
             policies += filter(None, (*identity.policies, identity.boundary))
+    former = [] if bucket is None else former_names(bucket)
+    arns = [bucket_arn, *(BUCKET_ARN_PREFIX + name for name in former)]
     for policy in policies:
         for statement in read_identity_policy(policy.document).statements:
-            yield f"{bucket_arn}/", statement
-    for state in () if bucket is None else states_of_bucket(bucket):
+            yield from ((f"{arn}/", statement) for arn in arns)
+    earlier = () if bucket is None else states_of_bucket(bucket)
+    for state in (each for it in earlier for each in states_of_incarnations(it)):
         if POLICY in state.configurations:
             for statement in read_policy(state.configurations[POLICY]).statements:
-                yield f"{state.name}/", statement
+                yield from ((f"{name}/", statement) for name in (state.name, *former))

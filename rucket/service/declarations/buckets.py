@@ -19,6 +19,7 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
     find_configuration,
 )
+from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.errors import BucketAlreadyOwnedByYou, InvalidArgument
 from rucket.model.names import check_bucket_name
 from rucket.policy.access_control_list import AccessControlList, Grant, stored_acl
@@ -86,6 +87,8 @@ def _are_equal(name: str, stored: bytes | None, declared: bytes) -> bool:
 
 def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) -> str:
     """Returns why a missing configuration must not be added, or an empty string."""
+    if is_suspended(bucket, name):
+        return f"The bucket's {name} configuration is suspended. Run `rucket geo conflicts`."
     if name == OBJECT_LOCK and bucket.versioning not in ("", VERSIONING_ENABLED):
         return "Object Lock cannot be enabled while versioning is suspended."
     if name == OWNERSHIP and any(

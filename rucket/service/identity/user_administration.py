@@ -24,13 +24,14 @@ from rucket.model.errors import (
     UserFromConfig,
     UserOwnsBuckets,
 )
-from rucket.model.feature_versions import DISABLED_USERS_VERSION
+from rucket.model.feature_versions import DISABLED_USERS_VERSION, GUARANTEES_VERSION
 from rucket.model.records import AccessKey, User
 from rucket.ports.index import Table
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import derived_account_id, new_account_id
 from rucket.service.node_versions import require_version
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
 from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.iam.user_facts import DISABLED, writes_between
@@ -44,6 +45,7 @@ from rucket.state.rows import (
     owner_prefix,
     prefix_end,
 )
+from rucket.state.users.user_view import deleted_hlc_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -173,11 +175,20 @@ def _new_canonical_id(context: ServiceContext, name: str) -> str:
     """Generates a canonical ID.
 
     With multiple regions, the ID is derived from the name. If two regions concurrently create a
-    user with the same name, they therefore end up with a single user.
+    user with the same name, they therefore end up with a single user. The IDs of deleted users are
+    skipped, because policies and ACLs may still grant access to them.
     """
     if context.settings.other_regions:
-        return hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
+        return context.index.read(lambda snapshot: _unused_derived_id(snapshot, name))
     return context.random.token_bytes(_CANONICAL_ID_RANDOM_BYTES).hex()
+
+
+def _unused_derived_id(snapshot: Snapshot, name: str) -> str:
+    canonical_id = hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
+    if cluster_version(snapshot) >= GUARANTEES_VERSION:
+        while deleted_hlc_of(snapshot, canonical_id):
+            canonical_id = hashlib.sha256(f"rucket successor:{canonical_id}".encode()).hexdigest()
+    return canonical_id
 
 
 async def update_user(

@@ -19,6 +19,7 @@ from rucket.model.buckets.configurations import (
     TagSet,
     encode_configuration,
 )
+from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.errors import (
     AccessDenied,
     BucketAlreadyOwnedByYou,
@@ -272,8 +273,12 @@ async def put_configuration(
 
 async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:
     """Deletes a document. A missing document counts too, because another region may have it."""
-    if name in bucket.configurations or context.index.read(
-        lambda snapshot: records_changes(snapshot) or has_lost_grant(snapshot, bucket, name)
+    if (
+        name in bucket.configurations
+        or is_suspended(bucket, name)
+        or context.index.read(
+            lambda snapshot: records_changes(snapshot) or has_lost_grant(snapshot, bucket, name)
+        )
     ):
         await put_configuration(context, bucket, name, None)
 
@@ -383,6 +388,8 @@ def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> b
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return False
     if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
+        return False
+    if is_suspended(bucket, name):
         return False
     if name == POLICY and document is None:
         # An earlier deletion may have lifted a Deny. With a new timestamp, that grant would no

@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import LIFECYCLE, StoredLifecycle, decode_configuration
+from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
@@ -124,7 +125,7 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
 
     If several rules are due at the same time, the rule with the longest prefix wins.
     """
-    stored = bucket.configurations.get(LIFECYCLE)
+    stored = active_lifecycle(bucket)
     if stored is None:
         return None
     listed = RankedVersion(key, metadata, None, 0, is_only_version=True)
@@ -144,7 +145,7 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
 
 def abort_of(bucket: BucketInfo, key: str, initiated_ms: int) -> tuple[int, str] | None:
     """Returns the abort time and rule ID for an incomplete upload, or None if no rule applies."""
-    stored = bucket.configurations.get(LIFECYCLE)
+    stored = active_lifecycle(bucket)
     if stored is None:
         return None
     found = [

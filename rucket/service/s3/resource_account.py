@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import POLICY
-from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.policy.bucket_policy import read_policy
+from rucket.service.authorization.earlier_states import has_other_states
 from rucket.service.identity.users import derived_account_id
 from rucket.state.rows import find_user, find_user_name
 
@@ -27,7 +27,7 @@ def resolve_owner_account(snapshot: Snapshot, access: Access, bucket: BucketInfo
     requester, accounts = access.requester, access.owner_accounts
     if requester.canonical_id == bucket.owner_id or accounts is None:
         return
-    if requester.is_unrestricted and EARLIER_ACCESS not in bucket.configurations:
+    if requester.is_unrestricted and not has_other_states(bucket):
         document = bucket.configurations.get(POLICY)
         if document is None or not read_policy(document).needs_owner_account:
             return

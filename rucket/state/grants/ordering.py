@@ -43,6 +43,7 @@ from rucket.state.access.access_effects import (
     may_grant,
     only_replaces_key,
 )
+from rucket.state.buckets.suspended_settings import lifted_restrictions
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
@@ -183,6 +184,7 @@ def _bucket_grant(name: str, replaced: bytes | None, snapshot: Snapshot) -> Pend
         for each in ORDERED_DOCUMENTS
         if before.configurations.get(each) != state.bucket.configurations.get(each)
     }
+    documents |= lifted_restrictions(before, find_bucket(snapshot, name) or before)
     return PendingGrant(_awaiting(document_timestamps(state, documents)), name, documents)
 
 

@@ -46,6 +46,9 @@ class RegisterKind(enum.StrEnum):
     CLASH = "clash"
     """A bucket name conflict between two regions. Records the new name of the losing bucket."""
 
+    INCARNATIONS = "incarnations"
+    """The creations of a bucket name (`rucket.state.buckets.incarnations`)."""
+
 
 _CHANGES_MAX: Final = 1000
 _ROWS_PER_SCAN: Final = 1000
@@ -68,6 +71,11 @@ def put_register(
 ) -> None:
     """Writes a register."""
     transaction.put(Table.REGISTERS, _row_key(kind, name, document), REGISTER.encode(register))
+
+
+def delete_register(transaction: Transaction, kind: RegisterKind, name: str) -> None:
+    """Removes a register."""
+    transaction.delete(Table.REGISTERS, _row_key(kind, name))
 
 
 def record_change(

@@ -14,6 +14,9 @@ network partition. All regions then converge by these rules:
   are retained (`rucket.state.access.recreated_buckets`).
 - A restored bucket gets the most recent access settings from any region
   (`rucket.state.buckets.last_access_settings`).
+- From cluster version 9, each creation keeps its own settings
+  (`rucket.state.buckets.incarnations`). No object then comes under the looser rules of another
+  bucket, and a restored bucket gets the most recent value of every setting.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
+from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
@@ -34,6 +38,21 @@ from rucket.state.access.recreated_buckets import (
     without_outdated,
 )
 from rucket.state.buckets.import_access import sync_import_flag
+from rucket.state.buckets.incarnations import (
+    incarnations_of,
+    is_live,
+    live_incarnations,
+    merge_incarnations,
+    newest_incarnation_hlc,
+    received_incarnations,
+    store_incarnations,
+    stored_form,
+    stored_incarnations,
+    tracks_incarnations,
+    with_last_documents,
+    with_setting,
+    with_survivors,
+)
 from rucket.state.buckets.last_access_settings import (
     ACCESS_DOCUMENTS,
     LAST_ACCESS_SETTING,
@@ -44,6 +63,7 @@ from rucket.state.buckets.last_access_settings import (
     settings_in,
 )
 from rucket.state.buckets.quota_counters import sync_quota_counters
+from rucket.state.buckets.suspended_settings import store_restrictions
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.entities import supports_entities
 from rucket.state.regions.registers import (
@@ -70,10 +90,18 @@ from rucket.state.versions.object_versions import VERSIONING_ENABLED
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.commands import DeleteBucket, JoinRegions, MergeBucket
+    from rucket.state.buckets.incarnations import Incarnations
+    from rucket.state.commands import (
+        CreateBucket,
+        DeleteBucket,
+        JoinRegions,
+        MergeBucket,
+        PutBucketConfiguration,
+    )
     from rucket.state.versions.deferred_deletions import Removal
 
 _NAME_LENGTH_MAX = 63
+_DERIVED_DOCUMENTS = frozenset({EARLIER_ACCESS, SUSPENSION, FORMER_NAMES})
 
 
 def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Outcome:
@@ -98,12 +126,13 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
     register = find_register(snapshot, RegisterKind.BUCKET, name)
     removed = recorded_changes(snapshot, RegisterKind.REMOVAL, name)
     settings = last_settings(snapshot, name) if removed else {}
+    incarnations = stored_incarnations(snapshot, name)
     if bucket is None:
         if register is None or not register.is_removed:
             return None
-        return BucketState(name, None, register.hlc, removed=removed, last_access_settings=settings)
-    if EARLIER_ACCESS in bucket.configurations:
-        documents = {k: v for k, v in bucket.configurations.items() if k != EARLIER_ACCESS}
+        return BucketState(name, None, register.hlc, 0, {}, removed, settings, incarnations)
+    if not _DERIVED_DOCUMENTS.isdisjoint(bucket.configurations):
+        documents = {k: v for k, v in bucket.configurations.items() if k not in _DERIVED_DOCUMENTS}
         bucket = msgspec.structs.replace(bucket, configurations=documents)
     is_created = register is not None and not register.is_removed
     hlc = register.hlc if register is not None and is_created else bucket.created_hlc
@@ -119,6 +148,7 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
         dict(sorted(changed.items())),
         removed,
         settings,
+        incarnations,
     )
 
 
@@ -132,7 +162,10 @@ def is_merge_needed(snapshot: Snapshot, state: BucketState, *, is_needed: bool) 
     local = bucket_state(snapshot, state.name)
     if _changes_bucket(snapshot, local, state, is_needed=is_needed):
         return True
-    if local is None or not local.removed or not supports_entities(snapshot):
+    assert local is not None, "an unknown bucket needs a merge"
+    if _changes_incarnations(snapshot, local, state, is_needed=is_needed):
+        return True
+    if not local.removed or not supports_entities(snapshot):
         return False
     is_stale = (
         local.bucket is not None and corrected_documents(local) != local.bucket.configurations
@@ -154,6 +187,55 @@ def _changes_bucket(
     return _merged(local, _applicable_part(snapshot, local, state))[0] != local
 
 
+def _changes_incarnations(
+    snapshot: Snapshot, local: BucketState, remote: BucketState, *, is_needed: bool
+) -> bool:
+    """Returns whether a state that leaves the local bucket unchanged adds to its incarnations."""
+    if not tracks_incarnations(snapshot):
+        return False
+    if is_needed and has_ended_incarnation(snapshot, remote):
+        return True
+    known = incarnations_of(local)
+    if (received := received_incarnations(remote, known)) == known:
+        return False
+    return stored_form(merge_incarnations(known, received), local) != stored_form(known, local)
+
+
+def has_ended_incarnation(snapshot: Snapshot, remote: BucketState) -> bool:
+    """Returns whether a remote bucket may hold objects of an incarnation that has ended here.
+
+    Such an object may only be merged together with the revival of its incarnation.
+    """
+    theirs = remote.bucket
+    if theirs is None or not tracks_incarnations(snapshot):
+        return False
+    removal = find_register(snapshot, RegisterKind.REMOVAL, remote.name, theirs.owner_id)
+    if removal is None or removal.hlc <= removed_hlc_of(remote, theirs):
+        return False
+    known = stored_incarnations(snapshot, remote.name)
+    live = {each.created_hlc for each in known if each.revived_hlc > removal.hlc}
+    return any(
+        max(each.created_hlc, each.revived_hlc) <= removal.hlc and each.created_hlc not in live
+        for each in live_incarnations(remote)
+    )
+
+
+def has_unknown_deletion(snapshot: Snapshot, remote: BucketState) -> bool:
+    """Returns whether a remote state reports a deletion of the local bucket that is new here."""
+    bucket = find_bucket(snapshot, remote.name) if remote.removed else None
+    if bucket is None:
+        return False
+    removal = find_register(snapshot, RegisterKind.REMOVAL, remote.name, bucket.owner_id)
+    known_hlc = 0 if removal is None else removal.hlc
+    return removed_hlc_of(remote, bucket) > max(known_hlc, bucket.created_hlc)
+
+
+def has_versions(snapshot: Snapshot, bucket: BucketInfo) -> bool:
+    """Returns whether a bucket has any version or delete marker."""
+    counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
+    return any((counts.object_count, counts.noncurrent_count, counts.delete_marker_count))
+
+
 def _applicable_part(snapshot: Snapshot, local: BucketState, remote: BucketState) -> BucketState:
     """Returns a remote state without the settings of a bucket that has been replaced here."""
     assert local.bucket is not None
@@ -167,17 +249,51 @@ def _latest_timestamps(ours: dict[str, int], theirs: dict[str, int]) -> dict[str
     return {name: max(ours.get(name, 0), theirs.get(name, 0)) for name in sorted({*ours, *theirs})}
 
 
+def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> Outcome:
+    """Creates a bucket, and adds it to the incarnations of its name if there are any."""
+    outcome = bucket_rules.create_bucket(command, hlc, transaction)
+    if stored_incarnations(transaction, command.name):
+        state = bucket_state(transaction, command.name)
+        _store_incarnations(command.name, incarnations_of(state) if state else (), transaction)
+    return outcome
+
+
 def delete_bucket(
     command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Deletes a bucket, and keeps its access settings in case another region restores it."""
+    """Deletes a bucket, and keeps its settings in case another region restores it."""
     keeps_settings = bool(command.region) and supports_entities(transaction)
     state = bucket_state(transaction, command.name) if keeps_settings else None
     outcome = bucket_rules.delete_bucket(command, hlc, transaction, removal)
     if state is not None and isinstance(outcome, Committed):
         for entity in settings_in(state):
             LAST_ACCESS_SETTING.merge(transaction, entity)
+    if isinstance(outcome, Committed) and tracks_incarnations(transaction):
+        _store_incarnations(command.name, incarnations_of(state) if state else (), transaction)
     return outcome
+
+
+def put_configuration(
+    command: PutBucketConfiguration, hlc: int, transaction: Transaction
+) -> Outcome:
+    """Sets or deletes a document, in the bucket and in all incarnations that it consists of."""
+    name = command.bucket_name
+    state = bucket_state(transaction, name) if stored_incarnations(transaction, name) else None
+    outcome = bucket_rules.put_configuration(command, hlc, transaction)
+    if state is not None and isinstance(outcome, Committed):
+        setting = hlc, command.document
+        _store_incarnations(name, with_setting(state, command.configuration, setting), transaction)
+    return outcome
+
+
+def _store_incarnations(name: str, incarnations: Incarnations, transaction: Transaction) -> None:
+    """Stores the incarnations of a name, and the restrictions that follow from them."""
+    state = bucket_state(transaction, name)
+    stored = () if state is None else stored_form(incarnations, state)
+    if state is None or stored != state.incarnations:
+        store_incarnations(transaction, name, stored)
+    if state is not None:
+        store_restrictions(msgspec.structs.replace(state, incarnations=stored), transaction)
 
 
 def merge_bucket(
@@ -186,6 +302,8 @@ def merge_bucket(
     """Merges a bucket's state from another region into the local state."""
     state = command.state
     if max(state.hlc, state.versioning_hlc, *state.changed.values(), 0) >= hlc:
+        return Conflicted()
+    if tracks_incarnations(transaction) and newest_incarnation_hlc(state) >= hlc:
         return Conflicted()
     if not is_merge_needed(transaction, state, is_needed=command.is_needed):
         return Committed(hlc, existed=True)
@@ -208,7 +326,55 @@ def merge_bucket(
                 msgspec.structs.replace(merged.bucket, configurations=documents),
                 transaction,
             )
+    if tracks_incarnations(transaction):
+        _merge_incarnations(command, local, hlc, transaction)
     return Committed(hlc)
+
+
+def _merge_incarnations(
+    command: MergeBucket, before: BucketState | None, hlc: int, transaction: Transaction
+) -> None:
+    """Merges the incarnations, once the rest of a bucket's state has been merged."""
+    remote, name = command.state, command.state.name
+    if (state := bucket_state(transaction, name)) is None:
+        return
+    known = () if before is None else incarnations_of(before)
+    ours = () if before is None else live_incarnations(before)
+    theirs = live_incarnations(remote)
+    merged = merge_incarnations(known, received_incarnations(remote, known))
+    clash = find_register(transaction, RegisterKind.CLASH, name)
+    if clash is not None and clash.hlc == hlc:
+        _move_incarnations(name, clash.detail, ours, hlc, transaction)
+    if state.bucket is not None:
+        survivors = theirs if command.is_needed else ()
+        survivors += ours if has_versions(transaction, state.bucket) else ()
+        merged = with_survivors(merged, state, survivors, hlc)
+        if not any(is_live(each, state) for each in merged):
+            merged = with_survivors(merged, state, ours + theirs, hlc)
+    _adopt_incarnations(state, merged, transaction)
+
+
+def _move_incarnations(
+    old_name: str, name: str, moved: Incarnations, hlc: int, transaction: Transaction
+) -> None:
+    """Hands the live incarnations of a renamed bucket over to its new name."""
+    state = bucket_state(transaction, name)
+    assert state is not None, "the bucket has just been renamed"
+    named = [msgspec.structs.replace(each, former_names=(old_name,)) for each in moved]
+    merged = merge_incarnations(state.incarnations, moved, named)
+    _adopt_incarnations(state, with_survivors(merged, state, moved, hlc), transaction)
+
+
+def _adopt_incarnations(
+    state: BucketState, incarnations: Incarnations, transaction: Transaction
+) -> None:
+    """Stores merged incarnations, and corrects the documents that they show to be outdated."""
+    state = msgspec.structs.replace(state, incarnations=stored_form(incarnations, state))
+    corrected = with_last_documents(state)
+    if corrected.bucket is not None and corrected != state:
+        _write(corrected, corrected.bucket, transaction)
+        sync_quota_counters(corrected.bucket, transaction)
+    _store_incarnations(state.name, incarnations, transaction)
 
 
 def _merge_state(
@@ -265,11 +431,10 @@ def _apply_remote_deletions(
     if local is None or local.bucket is None:
         return local
     removed_hlc = removed_hlc_of(local, local.bucket)
-    statistics = find_statistics(transaction, local.bucket.bucket_id) or BucketStatistics()
-    counts = statistics.object_count, statistics.noncurrent_count, statistics.delete_marker_count
+    has_objects = has_versions(transaction, local.bucket)
     if local.hlc > removed_hlc:
-        _drop_outdated(local, removed_hlc, transaction, has_objects=any(counts))
-    elif not any(counts):
+        _drop_outdated(local, removed_hlc, transaction, has_objects=has_objects)
+    elif not has_objects:
         remove_empty_bucket(local.bucket, transaction, removal)
         delete_bucket_registers(transaction, state.name)
         register = Register(removed_hlc, is_removed=True)
@@ -348,6 +513,7 @@ def _merged(local: BucketState, remote: BucketState) -> tuple[BucketState, Bucke
         changed,
         removed,
         local.last_access_settings,
+        local.incarnations,
     )
     return merged, bucket
 

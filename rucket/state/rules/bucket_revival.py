@@ -18,7 +18,7 @@ from rucket.state.regions.causality import is_newer, newest_timestamp
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import TOMBSTONE, find_bucket
 from rucket.state.rules import version_merging
-from rucket.state.rules.bucket_merging import is_merge_needed, merge_bucket
+from rucket.state.rules.bucket_merging import has_ended_incarnation, is_merge_needed, merge_bucket
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.placement import placement_group
 from rucket.state.versions.references import may_be_referenced
@@ -43,7 +43,11 @@ def is_deleted(snapshot: Snapshot, state: BucketState) -> bool:
 def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: ObjectMetadata) -> bool:
     """Returns whether a remote version is live and needs its deleted bucket to be restored."""
     theirs = state.bucket
-    if theirs is None or not is_deleted(snapshot, state) or loses_name(snapshot, state):
+    if theirs is None or not (
+        is_deleted(snapshot, state) or has_ended_incarnation(snapshot, state)
+    ):
+        return False
+    if loses_name(snapshot, state):
         return False
     name = NULL_VERSION if new.is_null_version else name_of(new)
     # `find_tombstone` would hide the tombstone if another owner has taken the bucket's name.

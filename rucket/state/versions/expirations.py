@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.buckets.configurations import LIFECYCLE, PLACEMENT
+from rucket.model.buckets.configurations import PLACEMENT
 from rucket.model.buckets.replication import REPLICATION
+from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.errors import PreconditionFailed
 from rucket.model.hlc import physical_ms_of
 from rucket.model.objects.imports import is_importing
@@ -46,7 +47,10 @@ def rules_digest(bucket: BucketInfo) -> bytes:
 
     `apply` compares digests, so the result for a given bucket must never change.
     """
-    documents = [bucket.configurations.get(name) for name in (LIFECYCLE, PLACEMENT, REPLICATION)]
+    documents = [
+        active_lifecycle(bucket),
+        *map(bucket.configurations.get, (PLACEMENT, REPLICATION)),
+    ]
     state = bucket.bucket_id, bucket.home_region, bucket.versioning, documents
     return hashlib.blake2b(msgspec.msgpack.encode(state), digest_size=16).digest()
 

@@ -16,6 +16,7 @@ import msgspec
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.ports.index import Table
 from rucket.service.identity.key_wrapping import export_entity
+from rucket.state.buckets.incarnations import live_incarnations
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -47,7 +48,7 @@ from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata
+    from rucket.model.records import BucketState, ObjectMetadata
     from rucket.ports.index import Row, Snapshot
     from rucket.state.changes import Change
 
@@ -134,7 +135,15 @@ def _describe(
     if state is not None and state.bucket is not None:
         bucket = msgspec.structs.replace(state.bucket, bucket_id=0)
         state = msgspec.structs.replace(state, bucket=bucket)
-    return BucketChange(name), state
+    return BucketChange(name), state and _bucket_fields(state)
+
+
+def _bucket_fields(state: BucketState) -> tuple[object, ...]:
+    """Returns a bucket's state, in the form of earlier releases unless it has met another one."""
+    *fields, _ = msgspec.structs.astuple(state)
+    live = live_incarnations(state)
+    has_met = len(live) > 1 or any(each.former_names for each in live)
+    return (*fields, live) if has_met else tuple(fields)
 
 
 def _read_versions(snapshot: Snapshot, wanted: KeyRange, limit: int) -> Page:

@@ -58,6 +58,7 @@ from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
+from rucket.state.buckets.incarnations import newest_incarnation_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -87,7 +88,7 @@ from rucket.state.rows import (
     ordered,
     prefix_end,
 )
-from rucket.state.rules.bucket_merging import is_merge_needed
+from rucket.state.rules.bucket_merging import has_unknown_deletion, is_merge_needed
 from rucket.state.rules.bucket_revival import in_bucket, is_deleted, loses_name, revives_bucket
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
@@ -281,6 +282,11 @@ class IncomingChanges:
                 partial(is_merge_needed, is_needed=False), state
             )
             if not has_changes:
+                continue
+            if batch.is_unordered and await self._context.index.look_up(
+                has_unknown_deletion, state
+            ):
+                deferred.add(index)
                 continue
             command = MergeBucket(self._new_id(), state)
             if self._is_ahead(_bucket_ms(state)) or await self._commit(command) is None:
@@ -626,4 +632,5 @@ def _timestamp_ms(batch: Batch, change: SentChange) -> int:
 
 
 def _bucket_ms(state: BucketState) -> int:
-    return physical_ms_of(max(state.hlc, state.versioning_hlc, *state.changed.values(), 0))
+    own_hlc = max(state.hlc, state.versioning_hlc, *state.changed.values())
+    return physical_ms_of(max(own_hlc, newest_incarnation_hlc(state)))

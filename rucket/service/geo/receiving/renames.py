@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.messages.region_messages import SentVersion
+from rucket.state.buckets.incarnations import id_of, live_incarnations, tracks_incarnations
 from rucket.state.changes import VersionChange
 from rucket.state.commands import MergeVersion
 from rucket.state.regions.causality import had_seen
 from rucket.state.rows import find_bucket, find_object
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.bucket_revival import in_bucket
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.moves import find_former_version
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from rucket.model.messages.region_messages import Batch
-    from rucket.model.records import VersionName
+    from rucket.model.records import BucketState, VersionName
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 
@@ -81,6 +83,8 @@ def find_local_rename(snapshot: Snapshot, batch: Batch, sent: SentVersion) -> Lo
         return None
     if not sent.metadata.is_null_version and not bucket.versioning:
         return None  # The bucket's state is merged after the renames.
+    if _needs_other_incarnation(snapshot, state):
+        return None
     for name in sent.former_names:
         if (found := find_former_version(snapshot, bucket.name, name)) is None:
             continue
@@ -103,6 +107,14 @@ def find_local_rename(snapshot: Snapshot, batch: Batch, sent: SentVersion) -> Lo
         command = in_bucket(command, bucket.bucket_id)
         return LocalRename(sent, source_location, command, has_conflict)
     return None
+
+
+def _needs_other_incarnation(snapshot: Snapshot, state: BucketState) -> bool:
+    """Returns whether a version could come under the rules of another bucket with that name."""
+    local = bucket_state(snapshot, state.name)
+    if local is None or not tracks_incarnations(snapshot):
+        return False
+    return not {*map(id_of, live_incarnations(state))} <= {*map(id_of, live_incarnations(local))}
 
 
 def split_ready(renames: Sequence[LocalRename]) -> tuple[list[LocalRename], list[LocalRename]]:

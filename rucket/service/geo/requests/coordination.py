@@ -32,6 +32,7 @@ from rucket.model.records import Content, VersionName
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.moves.move_order import require_replacements
+from rucket.service.geo.requests.expiry_cancellation import confirm_tags_at_home
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.placement import home_of, placement_of
@@ -43,7 +44,9 @@ from rucket.service.s3.ingest import discard
 from rucket.state.changes import RemovalChange
 from rucket.state.commands import (
     AbortMultipartUpload,
+    ChangeObject,
     CompleteMultipartUpload,
+    DeleteBucket,
     DeleteCondition,
     DeleteObject,
     PutObject,
@@ -97,6 +100,11 @@ class RegionCoordinator(Commits):
     @override
     async def commit(self, command: Record) -> Record:
         context = self._context
+        if isinstance(command, DeleteBucket):
+            return await self.keys.bucket_deleter.commit(command)
+        if isinstance(command, ChangeObject):
+            outcome, peers = await context.commits.commit(command), self.keys.peers.values()
+            return await confirm_tags_at_home(context, self.outgoing, peers, command, outcome)
         if not isinstance(command, KeyCommand):
             return await context.commits.commit(command)
         is_conditional = _is_conditional(command)

@@ -124,8 +124,8 @@ class GlobalWrites:
         build = partial(self._outgoing.build_batch, changes)
         batch = await self._tasks.run_blocking(partial(build, with_data=True))
         if batch.unreadable:  # A region that has the data can still confirm a new tag or lock.
-            return await self._tasks.run_blocking(partial(build, with_data=False))
-        return batch
+            batch = await self._tasks.run_blocking(partial(build, with_data=False))
+        return batch.as_unordered()
 
     async def _deliver(self, write: _Write, accepted: frozenset[Result], peer: Peer) -> bool:
         """Returns whether a region confirmed a write.

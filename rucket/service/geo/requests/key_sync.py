@@ -35,6 +35,7 @@ from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery.key_histories import read_histories
+from rucket.service.geo.requests.bucket_deletion import BucketDeleter
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
@@ -98,6 +99,7 @@ class KeySync:
         self._incoming = IncomingChanges(context)
         self._skipped_until_s: dict[str, float] = {}
         self._relays: set[tuple[str, Change]] = set()
+        self.bucket_deleter = BucketDeleter(context, outgoing, peers)
         self.peers = {peer.name: peer for peer in peers}
 
     async def push(
@@ -266,6 +268,8 @@ class KeySync:
         if request.history_from is not None:
             return await context.index.query(read_histories, context.settings.region, request)
         results = tuple(result for _, result in await self._merge(request.batch))
+        if request.deletion is not None:
+            return await self.bucket_deleter.respond(request)
         changes: list[Change] = []
         ends = []
 
@@ -421,7 +425,7 @@ class KeySync:
                 count + more.change_count,
                 encoded.unreadable + more.unreadable,
             )
-        return encoded
+        return encoded.as_unordered()
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
         """Merge a batch. Changes that need no retry are reported as TAKEN."""

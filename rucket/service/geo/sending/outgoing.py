@@ -135,6 +135,10 @@ class OutgoingBatch(NamedTuple):
         data_bytes = sum(len(each.data or b"") for each in versions)
         return data_bytes + ROW_SIZE_BYTES * len(self.batch.changes)
 
+    def as_unordered(self) -> OutgoingBatch:
+        """Returns the batch for a path that may overtake the deletions of objects."""
+        return self._replace(batch=msgspec.structs.replace(self.batch, is_unordered=True))
+
     def check_complete(self) -> None:
         """Raises the error of the first unreadable version, if any."""
         if self.unreadable:

@@ -137,4 +137,4 @@ async def test_a_recreated_bucket_does_not_get_the_policy_of_the_one_that_came_b
 
     await settle(*[eu, us][::order])
 
-    assert [_documents(site) for site in (eu, us)] == [{}, {}]
+    assert [_documents(site).get(POLICY) for site in (eu, us)] == [None, None]

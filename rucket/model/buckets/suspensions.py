@@ -1,0 +1,67 @@
+"""The restrictions that a bucket keeps after it has met another bucket with the same name.
+
+`apply` derives both documents from the bucket's incarnations (`rucket.state.buckets.incarnations`),
+so that a request finds them in the bucket's row. They are never replicated.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.buckets.configurations import LIFECYCLE
+from rucket.model.records import Record
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+
+SUSPENSION: Final = "suspension"
+"""The key of a `Suspension` in `BucketInfo.configurations`."""
+
+FORMER_NAMES: Final = "former-names"
+"""The key in `BucketInfo.configurations` of the names that the bucket has lost, one per line."""
+
+
+class Suspension(Record, frozen=True):
+    """The settings on which the incarnations of a bucket disagree.
+
+    Attributes:
+        states: For each incarnation, the documents that differ from the bucket's own documents.
+            None means that the incarnation lacks the document.
+        changed: The timestamp of the last change to each suspended setting.
+    """
+
+    states: tuple[dict[str, bytes | None], ...]
+    changed: dict[str, int]
+
+
+_NO_SUSPENSION: Final = Suspension((), {})
+
+
+@lru_cache(maxsize=64)
+def _decode(document: bytes) -> Suspension:
+    return msgspec.msgpack.decode(document, type=Suspension)
+
+
+def suspension_of(bucket: BucketInfo) -> Suspension:
+    """Returns a bucket's suspended settings, which are usually empty."""
+    document = bucket.configurations.get(SUSPENSION)
+    return _NO_SUSPENSION if document is None else _decode(document)
+
+
+def is_suspended(bucket: BucketInfo, document_name: str) -> bool:
+    """Returns whether a setting lacks its full effect until a client stores it again."""
+    return document_name in suspension_of(bucket).changed
+
+
+def active_lifecycle(bucket: BucketInfo) -> bytes | None:
+    """Returns a bucket's lifecycle document, or None if there is none or if it is suspended."""
+    document = bucket.configurations.get(LIFECYCLE)
+    return None if document is None or is_suspended(bucket, LIFECYCLE) else document
+
+
+def former_names(bucket: BucketInfo) -> list[str]:
+    """Returns the names that a bucket has lost to the buckets of other accounts."""
+    return bucket.configurations.get(FORMER_NAMES, b"").decode().split()

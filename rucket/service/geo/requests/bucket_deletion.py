@@ -1,0 +1,298 @@
+"""Deletes a bucket in all reachable regions, if it is empty in all of them.
+
+1. Each region lists some of its versions, and reports the tombstones that it has for the listed
+   versions. A version that no region has deleted ends the request with BucketNotEmpty.
+2. This region deletes the bucket.
+3. Each peer receives the tombstones that it may lack, and then the deletion. In the opposite order,
+   a deleted version that is still in transit would restore the bucket.
+
+Each of the steps 1 and 3 usually takes one round trip. They do not depend on the replication
+stream, so a backlog in other buckets does not delay them.
+"""
+
+from __future__ import annotations
+
+import enum
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import BucketNotEmpty, CommitUnknownError, ServiceUnavailable
+from rucket.model.messages.key_messages import (
+    OBJECTS_PER_REQUEST_MAX,
+    BucketDeletion,
+    KeyReply,
+    KeyRequest,
+    ObjectRef,
+)
+from rucket.model.messages.region_messages import Batch, SentBucket, SentRemoval, SentVersion
+from rucket.model.records import NULL_VERSION
+from rucket.ports.index import Table, read_ahead
+from rucket.service.geo.progress.watermarks import replicated_by_all
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.sending.delivery import RETRY_PAUSE_S
+from rucket.service.geo.sending.reachability import ask_reachable
+from rucket.service.region_support import are_guarantees_in_force
+from rucket.state.changes import RemovalChange
+from rucket.state.outcomes import Committed, Rejected
+from rucket.state.regions.causality import deletion_hlc
+from rucket.state.rows import (
+    OBJECT,
+    TOMBSTONE,
+    bucket_prefix,
+    find_bucket,
+    key_of_object_row,
+    name_of_version_row,
+    ordered,
+    prefix_end,
+)
+from rucket.state.rules.bucket_merging import bucket_state, has_versions
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import decode_history_key, find_tombstone, is_deleted_by
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo, BucketState, Record, VersionName
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.peers import Peer
+    from rucket.state.commands import DeleteBucket
+
+WAIT_S_MAX: Final = 10.0
+"""How long a request waits for the deletions of objects, and then for the peers to confirm."""
+
+_LISTED_VERSIONS_MAX: Final = OBJECTS_PER_REQUEST_MAX // 2
+_TOMBSTONES_PER_PAGE: Final = 500
+_SILENT_PAGES_MAX: Final = 20
+"""How many pages are scanned without asking whether the stream has delivered the deletion."""
+
+_STILL_DELETING: Final = Rejected(
+    ServiceUnavailable.code,
+    "The deletions of this bucket's objects are still being replicated. The bucket was not "
+    "deleted. Try again later.",
+)
+
+
+class _Delivery(enum.Enum):
+    DELETED = enum.auto()
+    RESTORED = enum.auto()
+    """The peer accepted a write after it had reported the bucket as empty."""
+
+    UNCONFIRMED = enum.auto()
+
+
+class BucketDeleter:
+    """Commits `DeleteBucket` in a gateway, and responds to the gateways of other regions."""
+
+    def __init__(
+        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+    ) -> None:
+        self._context = context
+        self._outgoing = outgoing
+        self._peers = peers
+        self._incoming = IncomingChanges(context)
+
+    async def commit(self, command: DeleteBucket) -> Record:
+        """Deletes a bucket here and in every reachable region.
+
+        Raises:
+            CommitUnknownError: The bucket is deleted here, but a reachable region still has it.
+        """
+        context = self._context
+        with context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, command.name)
+            is_in_force = are_guarantees_in_force(snapshot, context.settings.other_regions)
+        if not is_in_force or bucket is None or bucket.bucket_id != command.bucket_id:
+            return await context.commits.commit(command)
+        outcome = await self._check_empty(bucket) or await context.commits.commit(command)
+        if not isinstance(outcome, Committed):
+            return outcome
+        deliver = partial(self._deliver, bucket, outcome.hlc)
+        deliveries = await ask_reachable(context, self._peers, deliver)
+        if _Delivery.RESTORED in deliveries.values():
+            return _not_empty(bucket)
+        if late := [name for name, each in deliveries.items() if each is _Delivery.UNCONFIRMED]:
+            raise CommitUnknownError(
+                f"bucket {bucket.name} was deleted in this region, but region {late[0]} has not "
+                "confirmed the deletion. Run `rucket geo status`"
+            )
+        return outcome
+
+    async def respond(self, request: KeyRequest) -> KeyReply:
+        """Responds to a request with a `BucketDeletion`, whose tombstones have been merged."""
+        context, name, deletion = self._context, request.bucket_name, request.deletion
+        assert deletion is not None, "the request belongs to the deletion of a bucket"
+
+        def owned_bucket(snapshot: Snapshot) -> BucketInfo | None:
+            bucket = find_bucket(snapshot, name)
+            return bucket if bucket and bucket.owner_id == deletion.owner_id else None
+
+        def is_empty(snapshot: Snapshot) -> bool:
+            return (bucket := owned_bucket(snapshot)) is None or not has_versions(snapshot, bucket)
+
+        def read(snapshot: Snapshot) -> tuple[BucketState | None, list[SentVersion]]:
+            bucket = owned_bucket(snapshot)
+            return bucket_state(snapshot, name), _some_versions(snapshot, bucket) if bucket else []
+
+        # Only the stream proves that the remaining versions have not been deleted.
+        if deletion.state is not None and await context.index.query(is_empty):
+            await self._merge_state(request.batch.region, deletion.state)
+        state, versions = await context.index.query(read)
+        removals = await self._encode(await context.index.query(_removals, name, request.objects))
+        batch = Batch(context.settings.region, (state,) if state else (), (*removals, *versions))
+        return KeyReply((), batch, len(request.objects), "")
+
+    async def _check_empty(self, bucket: BucketInfo) -> Rejected | None:
+        """Returns a refusal unless every version in the reachable regions has been deleted."""
+        context, index = self._context, self._context.index
+        deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
+        local, remote = await index.query(_some_versions, bucket), list[SentVersion]()
+        while True:
+            asked = [*dict.fromkeys(map(_ref_of, local + remote))][:OBJECTS_PER_REQUEST_MAX]
+            listings = await self._exchange_tombstones(bucket, asked)
+            local = await index.query(_some_versions, bucket)
+            remote = [each for listing in listings for each in listing]
+            undeleted = await index.query(_undeleted, bucket.name, local + remote)
+            if not {*undeleted}.isdisjoint(asked):
+                return _not_empty(bucket)
+            if (
+                not undeleted
+                and not local
+                and all(len(it) < _LISTED_VERSIONS_MAX for it in listings)
+            ):
+                return None
+            if context.clock.monotonic_s() >= deadline_s:
+                return _STILL_DELETING
+            if {*map(_ref_of, local + remote)} <= {*asked}:
+                await context.tasks.sleep(RETRY_PAUSE_S)
+
+    async def _exchange_tombstones(
+        self, bucket: BucketInfo, refs: Sequence[ObjectRef]
+    ) -> list[list[SentVersion]]:
+        """Returns some of the versions that remain in each reachable region."""
+        removals = await self._encode(await self._context.index.query(_removals, bucket.name, refs))
+        request = self._request(bucket, removals, refs)
+
+        async def exchange(peer: Peer) -> Batch | None:
+            reply = await peer.ask(peer.region.read_keys, request)
+            return reply and reply.batch
+
+        replies = await ask_reachable(self._context, self._peers, exchange)
+        listings = []
+        for batch in filter(None, replies.values()):
+            if received := tuple(each for each in batch.changes if isinstance(each, SentRemoval)):
+                await self._incoming.apply(Batch(batch.region, (), received))
+            listings.append([each for each in batch.changes if isinstance(each, SentVersion)])
+        return listings
+
+    async def _deliver(self, bucket: BucketInfo, deleted_hlc: int, peer: Peer) -> _Delivery:
+        context = self._context
+        deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
+        start: bytes | None = ordered(bucket.name)
+        while context.clock.monotonic_s() < deadline_s:
+            changes: list[RemovalChange] = []
+            for _ in range(_SILENT_PAGES_MAX):
+                if start is not None and not changes:
+                    changes, start = await context.index.query(self._undelivered, bucket, start)
+            state = None if start else await context.index.query(bucket_state, bucket.name)
+            request = self._request(bucket, await self._encode(changes), (), state)
+            reply = await peer.ask(peer.region.read_keys, request)
+            for theirs in reply.batch.buckets if reply else ():
+                if theirs.removed.get(bucket.owner_id, 0) < deleted_hlc:
+                    continue
+                found = theirs.bucket
+                if (
+                    not found
+                    or found.owner_id != bucket.owner_id
+                    or found.created_hlc > deleted_hlc
+                ):
+                    return _Delivery.DELETED
+                await self._merge_state(peer.name, theirs)
+                return _Delivery.RESTORED
+            if start is None:
+                # The remaining versions may have arrived together with their tombstones.
+                listed = reply.batch.changes if reply else ()
+                refs = [_ref_of(each) for each in listed if isinstance(each, SentVersion)]
+                await context.tasks.sleep(RETRY_PAUSE_S)
+                if removals := await context.index.query(_removals, bucket.name, refs):
+                    request = self._request(bucket, await self._encode(removals), ())
+                    await peer.ask(peer.region.read_keys, request)
+        return _Delivery.UNCONFIRMED
+
+    def _undelivered(
+        self, snapshot: Snapshot, bucket: BucketInfo, start: bytes
+    ) -> tuple[list[RemovalChange], bytes | None]:
+        """Returns a page of the tombstones that a peer may lack, and the start of the next page."""
+        delivered_hlc = replicated_by_all(snapshot, self._context.settings.other_regions)
+        stop = prefix_end(ordered(bucket.name))
+        rows = snapshot.scan(Table.TOMBSTONES, start, stop, _TOMBSTONES_PER_PAGE)
+        changes = [
+            RemovalChange(0, *decode_history_key(row_key))
+            for row_key, value in rows
+            if deletion_hlc(TOMBSTONE.decode(value)) > delivered_hlc
+        ]
+        return changes, rows[-1][0] + b"\0" if len(rows) == _TOMBSTONES_PER_PAGE else None
+
+    def _request(
+        self,
+        bucket: BucketInfo,
+        removals: Sequence[SentRemoval],
+        refs: Sequence[ObjectRef],
+        state: BucketState | None = None,
+    ) -> KeyRequest:
+        batch = Batch(self._context.settings.region, (), tuple(removals))
+        deletion = BucketDeletion(bucket.owner_id, state)
+        return KeyRequest(batch, bucket.name, tuple(refs), deletion=deletion)
+
+    async def _encode(self, changes: Sequence[RemovalChange]) -> list[SentRemoval]:
+        removals: list[SentRemoval] = []
+        while changes:
+            build = partial(self._outgoing.build_batch, changes, with_data=False)
+            encoded = await self._context.tasks.run_blocking(build)
+            removals += (each for each in encoded.batch.changes if isinstance(each, SentRemoval))
+            changes = changes[encoded.change_count :]
+        return removals
+
+    async def _merge_state(self, region: str, state: BucketState) -> None:
+        await self._incoming.apply(Batch(region, (state,), (SentBucket(0),)))
+
+
+def _some_versions(snapshot: Snapshot, bucket: BucketInfo) -> list[SentVersion]:
+    """Returns a bucket's first versions and delete markers, without their data."""
+    start = bucket_prefix(bucket.bucket_id)
+    bounds = start, prefix_end(start), _LISTED_VERSIONS_MAX
+    rows = [(key_of_object_row(key), it) for key, it in snapshot.scan(Table.OBJECTS, *bounds)]
+    older = snapshot.scan(Table.OBJECT_VERSIONS, *bounds)
+    rows += [(name_of_version_row(key)[0], it) for key, it in older]
+    return [SentVersion(0, key, OBJECT.decode(it)) for key, it in rows[:_LISTED_VERSIONS_MAX]]
+
+
+def _ref_of(version: SentVersion) -> ObjectRef:
+    return ObjectRef(version.key, name_of(version.metadata))
+
+
+def _removals(snapshot: Snapshot, name: str, refs: Sequence[ObjectRef]) -> list[RemovalChange]:
+    """Returns the local tombstones that may cover the given versions."""
+    places = [*{(ref.key, it): None for ref in refs for it in (NULL_VERSION, ref.version) if it}]
+
+    def exists(rows: Snapshot, place: tuple[str, VersionName]) -> bool:
+        return find_tombstone(rows, name, *place) is not None
+
+    listed = read_ahead(snapshot, places, exists)
+    return [RemovalChange(0, name, *place) for place in listed if exists(snapshot, place)]
+
+
+def _undeleted(snapshot: Snapshot, name: str, versions: Sequence[SentVersion]) -> list[ObjectRef]:
+    """Returns the versions that no local tombstone covers."""
+
+    def is_deleted(rows: Snapshot, sent: SentVersion) -> bool:
+        version = NULL_VERSION if sent.metadata.is_null_version else name_of(sent.metadata)
+        return is_deleted_by(rows, sent.metadata, find_tombstone(rows, name, sent.key, version))
+
+    listed = read_ahead(snapshot, versions, is_deleted)
+    return [_ref_of(each) for each in listed if not is_deleted(snapshot, each)]
+
+
+def _not_empty(bucket: BucketInfo) -> Rejected:
+    return Rejected(BucketNotEmpty.code, details={"BucketName": bucket.name})

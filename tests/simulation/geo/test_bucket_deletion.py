@@ -1,0 +1,115 @@
+"""A bucket is deleted only if it is empty in all reachable regions, and is then gone in all."""
+
+import pytest
+
+from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
+
+VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+
+
+async def statuses(regions, request):
+    return [(await regions.send(name, request)).status for name in NAMES]
+
+
+async def fill(regions, count):
+    await regions.do("eu", "PUT /bucket")
+    for number in range(count):
+        await regions.do("eu", f"PUT /bucket/{number}", "data")
+    await regions.converge()
+
+
+def test_an_object_in_another_region_prevents_the_deletion():
+    async def story(regions):
+        await fill(regions, 0)
+        regions.stall_replication()
+        await regions.do("us", "PUT /bucket/report", "data")
+
+        response = await regions.send("eu", "DELETE /bucket")
+
+        assert texts(response, "Code") == ["BucketNotEmpty"]
+        assert await statuses(regions, "HEAD /bucket") == [200] * 3
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("deleter", ["eu", "us"])
+@pytest.mark.parametrize("count", [3, 120])
+def test_an_emptied_bucket_is_gone_everywhere_without_the_streams(deleter, count):
+    async def story(regions):
+        await fill(regions, count)
+        regions.stall_replication()
+        keys = "".join(f"<Object><Key>{number}</Key></Object>" for number in range(count))
+        await regions.do("eu", "POST /bucket?delete=", f"<Delete>{keys}</Delete>")
+
+        await regions.do(deleter, "DELETE /bucket")
+
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+        await regions.do("ap", "PUT /bucket")
+        await regions.converge()
+        assert [texts(await regions.do(it, "GET /bucket"), "Key") for it in NAMES] == [[]] * 3
+
+    run_coordinated(story)
+
+
+def test_a_delete_marker_in_another_region_prevents_the_deletion():
+    async def story(regions):
+        await fill(regions, 0)
+        await regions.do("eu", "PUT /bucket?versioning=", VERSIONING)
+        await regions.converge()
+        regions.stall_replication()
+        marker = (await regions.do("us", "DELETE /bucket/key")).headers["x-amz-version-id"]
+
+        assert (await regions.send("eu", "DELETE /bucket")).status == 409
+        await regions.do("us", f"DELETE /bucket/key?versionId={marker}")
+        await regions.do("eu", "DELETE /bucket")
+        await regions.converge()
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+
+    run_coordinated(story)
+
+
+def test_a_deleted_version_in_transit_does_not_restore_the_bucket():
+    async def story(regions):
+        await fill(regions, 0)
+        regions.streams.cut = {("us", "ap"), ("eu", "ap"), ("eu", "us")}
+        await regions.do("us", "PUT /bucket/key", "data")
+        while (await regions.send("eu", "HEAD /bucket/key")).status != 200:
+            await regions.tasks.sleep(0.1)
+        await regions.do("eu", "DELETE /bucket/key")
+
+        await regions.do("eu", "DELETE /bucket")
+
+        await regions.converge()
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_concurrent_write_is_never_lost(seed):
+    async def story(regions):
+        await fill(regions, 0)
+
+        async def write():
+            await regions.tasks.sleep(0.004 * seed)
+            return await regions.send("us", "PUT /bucket/key", "data")
+
+        _, written = await regions.at_once(regions.send("eu", "DELETE /bucket"), write())
+
+        await regions.converge()
+        assert await statuses(regions, "HEAD /bucket/key") == [written] * 3
+
+    run_coordinated(story, seed)
+
+
+def test_a_region_that_is_cut_off_still_deletes_a_bucket():
+    async def story(regions):
+        await fill(regions, 0)
+        regions.isolate("eu")
+
+        await regions.do("eu", "DELETE /bucket")
+
+        await regions.converge()
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+
+    run_coordinated(story)

@@ -54,7 +54,11 @@ from rucket.state.versions.expirations import marker_name
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.moves import move_of_rename
 from rucket.state.versions.object_versions import find_version, name_of
-from rucket.state.versions.tombstones import defeats_deletion, find_conflict, find_tombstone
+from rucket.state.versions.tombstones import (
+    defeats_deletion,
+    find_any_tombstone,
+    find_conflict,
+)
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
@@ -332,7 +336,8 @@ def find_removal(snapshot: Snapshot, change: RemovalChange) -> tuple[VersionName
     location = change.bucket_name, change.key
     # A null version may have been specified by its ID.
     for version in (change.version, NULL_VERSION):
-        tombstone = find_tombstone(snapshot, *location, version)
+        # A region that lacks the tombstones of a previous owner would restore that owner's bucket.
+        tombstone = find_any_tombstone(snapshot, *location, version)
         if tombstone is not None:
             return version, tombstone
     return None

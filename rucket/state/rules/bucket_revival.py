@@ -11,18 +11,21 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.records import NULL_VERSION
-from rucket.ports.index import Table
 from rucket.state.commands import MergeBucket
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.causality import is_newer, newest_timestamp
 from rucket.state.regions.registers import RegisterKind, find_register
-from rucket.state.rows import TOMBSTONE, find_bucket
+from rucket.state.rows import find_bucket
 from rucket.state.rules import version_merging
 from rucket.state.rules.bucket_merging import has_ended_incarnation, is_merge_needed, merge_bucket
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.placement import placement_group
 from rucket.state.versions.references import may_be_referenced
-from rucket.state.versions.tombstones import find_conflict, history_key, is_deleted_by
+from rucket.state.versions.tombstones import (
+    find_any_tombstone,
+    find_conflict,
+    is_deleted_by,
+)
 from rucket.state.versions.version_removal import checks_removals
 
 if TYPE_CHECKING:
@@ -50,9 +53,7 @@ def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: Object
     if loses_name(snapshot, state):
         return False
     name = NULL_VERSION if new.is_null_version else name_of(new)
-    # `find_tombstone` would hide the tombstone if another owner has taken the bucket's name.
-    value = snapshot.get(Table.TOMBSTONES, history_key(state.name, key, name))
-    tombstone = None if value is None else TOMBSTONE.decode(value)
+    tombstone = find_any_tombstone(snapshot, state.name, key, name)
     conflict = find_conflict(snapshot, state.name, key, name_of(new))
     if tombstone and tombstone.owner_id in ("", theirs.owner_id) and tombstone.hlc >= new.hlc:
         if is_deleted_by(snapshot, new, tombstone):

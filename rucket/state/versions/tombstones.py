@@ -72,12 +72,19 @@ def decode_history_key(row_key: bytes) -> tuple[str, str, VersionName]:
     return bucket_name, key, VersionName(_U64_MAX - inverse_hlc, row_key[offset + _U64.size :])
 
 
+def find_any_tombstone(
+    snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
+) -> Tombstone | None:
+    """Like `find_tombstone`, but even if another owner has taken the bucket's name since."""
+    value = snapshot.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
+    return None if value is None else TOMBSTONE.decode(value)
+
+
 def find_tombstone(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName = NULL_VERSION
 ) -> Tombstone | None:
     """Returns the tombstone of a version, or None if the version was not deleted."""
-    value = snapshot.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
-    tombstone = None if value is None else TOMBSTONE.decode(value)
+    tombstone = find_any_tombstone(snapshot, bucket_name, key, version)
     return (
         tombstone
         if tombstone is not None and applies_to_bucket(snapshot, bucket_name, tombstone)

@@ -7,6 +7,11 @@ from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
+@pytest.fixture(autouse=True)
+def stalled_streams_leave_regions_reachable(monkeypatch):
+    monkeypatch.setattr("rucket.service.geo.sending.reachability.UNREACHABLE", "never")
+
+
 async def statuses(regions, request):
     return [(await regions.send(name, request)).status for name in NAMES]
 

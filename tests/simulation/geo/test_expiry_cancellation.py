@@ -13,6 +13,11 @@ KEEP = "<Tagging><TagSet><Tag><Key>keep</Key><Value>yes</Value></Tag></TagSet></
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
+@pytest.fixture(autouse=True)
+def stalled_streams_leave_regions_reachable(monkeypatch):
+    monkeypatch.setattr("rucket.service.geo.sending.reachability.UNREACHABLE", "never")
+
+
 async def prepare(regions, *, is_versioned=False):
     await regions.do("eu", "PUT /bucket")
     if is_versioned:

@@ -306,7 +306,8 @@ async def test_a_deleted_setting_stays_deleted_when_its_bucket_returns(sites, na
     await settle(*[eu.site, us.site][::order])
     await settle(*(each.site for each in regions))
 
-    assert [each.bucket("met").configurations for each in regions] == [{}] * 3
+    assert [each.bucket("met").configurations.get(name) for each in regions] == [None] * 3
+    assert [suspended(each) for each in regions] == [[]] * 3
 
 
 async def test_few_deleted_buckets_are_remembered(sites):

@@ -15,6 +15,18 @@ The document is derived from the pending grants of one region, and is never repl
 """
 
 
+class RemovalProgress(Record, frozen=True):
+    """How many of a region's removals (`rucket.state.regions.removals`) have arrived.
+
+    Attributes:
+        hlc: All removals up to this timestamp have arrived, except as stated in `unfinished`.
+        unfinished: For each bucket, a timestamp before which all removals have arrived.
+    """
+
+    hlc: Hlc
+    unfinished: dict[str, Hlc] = msgspec.field(default_factory=dict)
+
+
 class DeliveryProgress(Record, frozen=True):
     """How many of a region's object changes have arrived in another region.
 
@@ -28,6 +40,8 @@ class DeliveryProgress(Record, frozen=True):
         is_final: Whether the changes that have not arrived are lost.
         resumed_hlc: If `is_final` is set and the region has returned, a time after its return.
             Later grants do not depend on the lost changes. This is 0 for a removed region.
+        removals: The progress of the removals that were sent ahead of the other changes. It
+            requires cluster version 9.
     """
 
     hlc: Hlc
@@ -36,6 +50,7 @@ class DeliveryProgress(Record, frozen=True):
     claimed: StreamPosition | None = None
     is_final: bool = False
     resumed_hlc: Hlc = 0
+    removals: RemovalProgress | None = None
 
     def has_lost_changes_before(self, hlc: int) -> bool:
         """Returns whether a grant with this timestamp may depend on changes that were lost."""
@@ -43,9 +58,23 @@ class DeliveryProgress(Record, frozen=True):
 
     def complete_hlc(self, bucket: str = "") -> int:
         """Returns the timestamp up to which a bucket, or by default every bucket, is complete."""
+        return _reached_hlc(self, bucket)
+
+    def removals_hlc(self, bucket: str = "") -> int:
+        """Like `complete_hlc`, but counts only removals. The result is therefore never lower."""
+        removals = self.removals
+        if removals is None:
+            return self.complete_hlc(bucket)
         if bucket:
-            return min(self.hlc, self.unfinished.get(bucket, self.hlc + 1) - 1)
-        return min([self.hlc, *(hlc - 1 for hlc in self.unfinished.values())])
+            return max(self.complete_hlc(bucket), _reached_hlc(removals, bucket))
+        names = {*self.unfinished, *removals.unfinished} - {""}
+        return min([max(self.hlc, removals.hlc), *map(self.removals_hlc, names)])
+
+
+def _reached_hlc(progress: DeliveryProgress | RemovalProgress, bucket: str) -> int:
+    if bucket:
+        return min(progress.hlc, progress.unfinished.get(bucket, progress.hlc + 1) - 1)
+    return min([progress.hlc, *(hlc - 1 for hlc in progress.unfinished.values())])
 
 
 class GrantOrder(Record, frozen=True):

@@ -80,6 +80,7 @@ from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.ordering import reports_progress, update_pending_grants
 from rucket.state.keys.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
+from rucket.state.regions.removals import record_removal
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
     bucket_merging,
@@ -146,6 +147,8 @@ def apply_entries(
                 _update_derived_rows(command, entry, rows)
             recent.record(rows, entry.sequence_number, command.commit_id, outcome)
             is_noop = not took_effect(command, outcome)
+            if not is_noop:
+                record_removal(command, entry.hlc, rows)
             if isinstance(decoded, Audited) and not is_noop:
                 store_record(decoded, entry.hlc, rows)
             if isinstance(command, RaiseClusterVersion) and not is_noop:

@@ -50,6 +50,12 @@ from rucket.state.delivery import audit_outbox, notification_streams
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants import pending_grants
 from rucket.state.regions import restore_notes, returned_versions
+from rucket.state.regions.removals import (
+    LAST_REMOVAL,
+    LATEST_REMOVAL,
+    REMOVALS_FLOOR,
+    last_removal_hlc,
+)
 from rucket.state.rows import BUCKET, JOINED_REGION_NAME, ordered, prefix_end
 from rucket.state.rules.stream_rules import update_stream
 from tests.golden.values import HLC, ID
@@ -285,6 +291,24 @@ KINDS_OF_NOTES = (
         "version",
         lambda r: r.store("geo/eu", PEER_VERSION.update(9)),
         lambda r: regions_without_guarantees(r.index, ["eu"]),
+    ),
+    Kind(
+        "removals",
+        "bucket/",
+        lambda r: r.store("removals", LAST_REMOVAL["bucket"].update(HLC)),
+        lambda r: last_removal_hlc(r.index, "bucket"),
+    ),
+    Kind(
+        "removals",
+        "latest",
+        lambda r: r.store("removals", LATEST_REMOVAL.update(HLC)),
+        lambda r: last_removal_hlc(r.index, ""),
+    ),
+    Kind(
+        "removals",
+        "floor",
+        lambda r: r.store("removals", REMOVALS_FLOOR.update(HLC)),
+        lambda r: last_removal_hlc(r.index, ""),
     ),
     Kind(
         "geo/eu",

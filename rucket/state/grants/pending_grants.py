@@ -19,7 +19,7 @@ from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.notes import Note
-from rucket.state.rows import Codec, prefix_end
+from rucket.state.rows import Codec, ExtensibleCodec, prefix_end
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -80,7 +80,7 @@ class PendingGrant(Record, frozen=True):
 
 
 PENDING_GRANT: Final = Codec(PendingGrant)
-PROGRESS: Final = Note("grant-order", b"", Codec(DeliveryProgress), None)
+PROGRESS: Final = Note("grant-order", b"", ExtensibleCodec(DeliveryProgress, 6), None)
 RELAYS: Final = Note("grant-relays", b"", Codec(RelayedGrant), None)
 
 

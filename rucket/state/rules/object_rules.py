@@ -36,6 +36,7 @@ from rucket.state.regions.causality import (
     with_causal_history,
     with_change_timestamps,
 )
+from rucket.state.regions.removals import as_replacement
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
@@ -170,9 +171,12 @@ def add_causal_history(
     The history of a new null version is based on the null version that it replaces, because a
     writer that has seen the current version may not have seen an older null version.
     """
+    newest = current
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-    return with_causal_history(command.region, metadata, current[0] if current else None)
+    metadata = with_causal_history(command.region, metadata, current[0] if current else None)
+    replaced = None if metadata.is_delete_marker else current or newest
+    return metadata if replaced is None else as_replacement(transaction, metadata, replaced[0])
 
 
 def delete_object(

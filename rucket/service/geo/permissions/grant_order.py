@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.buckets.configurations import PLACEMENT
-from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.feature_versions import GUARANTEES_VERSION, RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChanges
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
@@ -121,6 +121,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         # Only the lane checks that its region still has the changes for which grants wait.
         may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
         is_outdated = awaits_backfill(snapshot, region)
+        stores_removals = cluster_version(snapshot) >= GUARANTEES_VERSION
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
     elif stored is not None and order.lost and order.lost == stored.claimed:
@@ -140,6 +141,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         basis,
         prerequisites=kept | order.progress.prerequisites,
         claimed=order.progress.claimed or (stored and stored.claimed),
+        removals=basis.removals if stores_removals else None,
     )
     if progress != stored:
         await store_notes(context, PROGRESS.stream, PROGRESS[region].update(progress))
@@ -150,7 +152,7 @@ async def _record_loss(
     context: ServiceContext, region: str, stored: DeliveryProgress, resumed_hlc: int = 0
 ) -> DeliveryProgress:
     """Marks the grants that wait for a region as lost, and returns what remains of its report."""
-    remaining = DeliveryProgress(stored.hlc, stored.unfinished)
+    remaining = DeliveryProgress(stored.hlc, stored.unfinished, removals=stored.removals)
     final = msgspec.structs.replace(stored, is_final=True, resumed_hlc=resumed_hlc)
     for each in (final, remaining):
         await store_notes(context, PROGRESS.stream, PROGRESS[region].update(each))

@@ -41,6 +41,7 @@ from rucket.state.commands import (
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
 from rucket.state.regions.causality import is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
+from rucket.state.regions.setting_requests import Setting, bucket_setting_of
 from rucket.state.rows import (
     OBJECT,
     find_object_with_content,
@@ -57,10 +58,12 @@ from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import defeats_deletion, find_conflict, find_tombstone
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rucket.model.entities import EntityKey
     from rucket.model.records import BucketState, Move, Record, Tombstone, VersionHistory
     from rucket.ports.index import Snapshot
-    from rucket.state.commands import Command
+    from rucket.state.commands import Command, SettingCommand
     from rucket.state.versions.object_versions import Version
 
 _VERSIONS_SCANNED_MAX = 1000
@@ -174,7 +177,10 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (VersionChange(*location, version, hlc, acl=command.changes.acl),)
         case CreateBucket() | DeleteBucket():
             return (BucketChange(command.name, hlc),)
-        case PutBucketConfiguration() | PutBucketVersioning() | ChangeImport():
+        case PutBucketConfiguration() | PutBucketVersioning():
+            requests = _request_changes(command, [bucket_setting_of(command)])
+            return BucketChange(command.bucket_name, hlc), *requests
+        case ChangeImport():
             return (BucketChange(command.bucket_name, hlc),)
         case PutUser():
             return (UserChange(command.user.name, command.user.canonical_id),)
@@ -209,9 +215,17 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
         case PutEntities():
             keys = [write.key for write in command.writes]
             users = [UserChange("", key.owner) for key in keys if key.kind in USER_KINDS]
-            return (*users, *map(EntityChange, keys))
+            requests = _request_changes(command, map(Setting.of_entity, keys))
+            return (*users, *map(EntityChange, keys), *requests)
         case _:
             raise unhandled(command, "reaches_regions")
+
+
+def _request_changes(command: SettingCommand, settings: Iterable[Setting]) -> list[Change]:
+    """Returns the changes that send a command's requests, even if other changes have won."""
+    if command.dependencies is None:
+        return []
+    return [EntityChange(setting.change_key(command.region)) for setting in settings]
 
 
 def _version_created(

@@ -54,6 +54,7 @@ from rucket.model.records import (
     User,
     VersionName,
 )
+from rucket.model.setting_requests import Dependencies  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table  # noqa: TC001 -- msgspec reads annotations
 
 if TYPE_CHECKING:
@@ -293,6 +294,7 @@ class PutUser(Record, frozen=True, tag=9):
     user: User
     must_be_new: bool = False
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class DeleteUser(Record, frozen=True, tag=10):
@@ -309,6 +311,7 @@ class PutAccessKey(Record, frozen=True, tag=11):
     commit_id: Id
     access_key: AccessKey
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class DeleteAccessKey(Record, frozen=True, tag=12):
@@ -358,6 +361,7 @@ class PutBucketConfiguration(Record, frozen=True, tag=15):
     configuration: str
     document: bytes | None = None
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class PutBucketVersioning(Record, frozen=True, tag=16):
@@ -368,6 +372,7 @@ class PutBucketVersioning(Record, frozen=True, tag=16):
     bucket_name: str
     versioning: str
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class ObjectChanges(Record, frozen=True):
@@ -788,6 +793,7 @@ class PutEntities(Record, frozen=True, tag=38):
     commit_id: Id
     writes: tuple[EntityWrite, ...]
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class MergeEntities(Record, frozen=True, tag=39):
@@ -817,6 +823,7 @@ class CreateIamUser(Record, frozen=True, tag=42):
     writes: tuple[EntityWrite, ...]
     root_created_hlc: Hlc
     region: str = ""
+    dependencies: Dependencies | None = None
 
 
 class DeleteIamUser(Record, frozen=True, tag=43):
@@ -920,6 +927,19 @@ Command = (
     | CreateIamUser
     | DeleteIamUser
 )
+
+SettingCommand = (
+    PutBucketConfiguration
+    | PutBucketVersioning
+    | PutUser
+    | CreateIamUser
+    | PutAccessKey
+    | PutEntities
+)
+"""The commands whose requests are recorded if they have `dependencies`, from cluster version 9.
+
+See `rucket.state.grants.request_recording`.
+"""
 
 
 class Audited(Record, frozen=True, tag=41):

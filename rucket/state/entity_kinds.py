@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+import msgspec
+
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import IMPORT
@@ -22,6 +24,12 @@ from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.record_view import RecordView
 from rucket.state.iam.user_facts import USER_KINDS
 from rucket.state.regions.entities import kind_prefix
+from rucket.state.regions.setting_requests import (
+    BUCKET_SETTING,
+    FIRST_KEY,
+    SETTING_REQUEST,
+    Setting,
+)
 from rucket.state.rows import prefix_end
 from rucket.state.users.user_view import UserView
 
@@ -64,6 +72,7 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
     **SERVICE_KEY_KINDS,
     KEY_USE.number: KEY_USE,
     LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
+    SETTING_REQUEST.number: SETTING_REQUEST,
 }
 """All entity kinds, by number."""
 
@@ -91,7 +100,17 @@ def decode_value(key: EntityKey, value: bytes | None) -> object:
             f"an entity of kind {kind.name}",
             "the row key includes a name, which is not allowed for this kind of entity",
         )
+    if kind is SETTING_REQUEST and not _is_setting(key.owner):
+        raise CorruptionError(f"an entity of kind {kind.name}", "the row key names no setting")
     return None if value is None else kind.codec.decode(value)
+
+
+def _is_setting(text: str) -> bool:
+    try:
+        setting = Setting.decode(text)
+    except msgspec.DecodeError:
+        return False
+    return setting.kind in (*KINDS, BUCKET_SETTING, FIRST_KEY) and setting.encode() == text
 
 
 def is_storable(entity: Entity | EntityWrite, version: int) -> bool:

@@ -39,6 +39,7 @@ from rucket.ports.asgi import (
     Fallback,
 )
 from rucket.service.geo.requests.placement import allows_stale_reads
+from rucket.service.geo.requests.setting_changes import one_change
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
@@ -623,7 +624,8 @@ class S3Application:
         document = await read_small_body(body, admin.BODY_SIZE_BYTES_MAX)
         if body is not NO_BODY:
             authorize()  # The permission may have been revoked while the body was arriving.
-        return await self._admin.handle(exchange.scope, document)
+        async with one_change():
+            return await self._admin.handle(exchange.scope, document)
 
     async def _serve_minio_api(self, exchange: Exchange, path: str) -> S3Response:
         exchange.operation = minio.OPERATION
@@ -632,7 +634,8 @@ class S3Application:
             lambda query, signer: self._request(exchange, target, query, headers, signer, NO_BODY),
             partial(self._body, exchange, headers, checksum_covers_body=True),
         )
-        return await self._minio.serve(exchange, path, parts)
+        async with one_change():
+            return await self._minio.serve(exchange, path, parts)
 
     async def _serve_iam_api(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves the IAM API. The body is read first, because the signature covers it."""
@@ -653,7 +656,8 @@ class S3Application:
         exchange.access_key_id = authenticated.access_key_id
         requester = authenticated.requester
         request = self._request(exchange, target, NO_PARAMETERS, headers, requester, NO_BODY)
-        return await iam.handle(request, self._context, form, authenticated.access_key_id)
+        async with one_change():
+            return await iam.handle(request, self._context, form, authenticated.access_key_id)
 
     def _error_response(self, exchange: Exchange, error: S3Error) -> S3Response:
         exchange.error_code = error.code

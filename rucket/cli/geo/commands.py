@@ -78,7 +78,9 @@ def status(common: CommonOptions) -> None:
     fields = {
         "region": region,
         "joined": joined,
+        "guarantees": _guarantees(response),
         "conflicts": str(response["conflict_count"] or ""),
+        "setting conflicts": str(response.get("setting_conflict_count") or ""),
         "pending grants": str(response.get("pending_grants") or ""),
     }
     print_fields(fields)
@@ -100,6 +102,13 @@ def status(common: CommonOptions) -> None:
             typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
         elif reason := region.get("comparison", {}).get("reason"):
             typer.echo(f"\ncomparison with {region['name']}: {one_line(reason)}")
+
+
+def _guarantees(response: dict[str, Any]) -> str:
+    guarantees = response.get("guarantees")  # Earlier releases do not report the guarantees.
+    if guarantees is None:
+        return ""
+    return "in force" if guarantees["in_force"] else f"not in force, because {guarantees['reason']}"
 
 
 def _permissions(peer: dict[str, Any]) -> str:
@@ -154,20 +163,22 @@ def conflicts(
     *,
     common: CommonOptions,
 ) -> None:
-    """List the object versions that were in conflict with a write or deletion in another region."""
+    """List the object versions and settings that conflicted with a request in another region."""
     client = common.connect()
     versions: list[dict[str, Any]] = []
+    settings: list[dict[str, Any]] = []
     after = ""
     while True:
         query = {"bucket": bucket, "after": after}
         response = client.request("GET", "conflicts", prefix=PREFIX, query=query)
         versions += response["versions"]
+        settings += response.get("settings", [])  # Earlier releases do not list settings.
         after = response["next_after"]
         if not after:
             break
     if common.output is Format.JSON:
         renames = {kind: response.get(kind, []) for kind in ("buckets", "users")}
-        print_json({"versions": versions, **renames})
+        print_json({"versions": versions, **renames, "settings": settings})
         return
     for renamed in response["buckets"]:
         typer.echo(
@@ -179,6 +190,8 @@ def conflicts(
             f"two users were created with the name {renamed['name']}, so the newer user was "
             f"renamed to {renamed['renamed_to']}"
         )
+    for setting in settings:
+        typer.echo(_describe_setting_conflict(setting))
     if not versions:
         typer.echo("No conflicting object versions.")
         return
@@ -198,6 +211,20 @@ def conflicts(
                 f"Object Lock kept version {version['id']} in bucket {version['bucket']}, which a "
                 "region had deleted or overwritten without having seen the lock"
             )
+
+
+def _describe_setting_conflict(conflict: dict[str, Any]) -> str:
+    request = f"request in {conflict['region']} at {format_time(conflict['changed_ms'])}"
+    effect = {
+        "overwritten": f"a change in another region has prevailed over the {request}",
+        "both-apply": f"the {request} had not seen the current value, so both values apply",
+        "suspended": "the bucket has merged with another bucket, so this setting is suspended",
+    }[conflict["reason"]]
+    return (
+        f"{one_line(' '.join([conflict['kind'], conflict['name']]))}, "
+        f"{one_line(conflict['setting'])}: {effect}. Store the value that you want:\n"
+        f"  {one_line(conflict['resolution'])}"
+    )
 
 
 @app.command(epilog=_RESTORE_EPILOG)

@@ -39,6 +39,7 @@ from rucket.model.records import (
     User,
     VersionName,
 )
+from rucket.model.setting_requests import Dependency  # noqa: TC001 -- msgspec reads annotations
 
 PROTOCOL_VERSION: Final = 1
 PATH: Final = "/regions"
@@ -246,6 +247,11 @@ class Batch(Record, frozen=True):
         order: set if the batch overtakes object data
             (`rucket.service.geo.permissions.early_changes`).
         pending: the grants that have not taken effect in the sending region, if there are any.
+        requests: the requests that wrote the grants in this batch
+            (`rucket.state.grants.request_recording`).
+        is_early: whether the batch overtakes object data without an `order`.
+        removals_in: asks for the receiver's last removal in this bucket, or in all buckets if the
+            name is empty. Such a batch has no changes.
     """
 
     region: str
@@ -255,6 +261,9 @@ class Batch(Record, frozen=True):
     told_after: StreamPosition | None = None
     order: GrantOrder | None = None
     pending: PendingChanges | None = None
+    requests: tuple[Entity, ...] = ()
+    is_early: bool = False
+    removals_in: str | None = None
 
 
 @enum.unique
@@ -299,12 +308,14 @@ class BatchResponse(Record, frozen=True):
             batches, and if the receiver's release does not report it.
         pending_grants: the receiver's pending grants after a batch from the restriction lane. This
             is None for other batches, and if the receiver's release does not report it.
+        dependency: the response to `Batch.removals_in`.
     """
 
     results: tuple[Result, ...]
     ahead_ms: int = 0
     barrier_hlc: Hlc = 0
     pending_grants: PendingSummary | None = None
+    dependency: Dependency | None = None
 
 
 class UploadRequest(Record, frozen=True):

@@ -15,6 +15,7 @@ from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.setting_conflicts import SettingConflictView, list_setting_conflicts
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
@@ -84,12 +85,14 @@ class Conflicts(msgspec.Struct, frozen=True):
 
     Attributes:
         next_after: The marker for the next page. Empty on the last page.
+        settings: The conflicts between settings. Only the first page lists them.
     """
 
     versions: tuple[ConflictView, ...]
     buckets: tuple[RenamedBucket, ...]
     next_after: str = ""
     users: tuple[RenamedUser, ...] = ()
+    settings: tuple[SettingConflictView, ...] = ()
 
 
 def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflicts:
@@ -104,6 +107,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
         found = conflicts_of(snapshot, position, CONFLICTS_PER_PAGE, bucket)
         clashes = registers_of(snapshot, RegisterKind.CLASH)
         user_clashes = registers_of(snapshot, RegisterKind.USER_CLASH)
+        settings = [] if after else list_setting_conflicts(snapshot, bucket)
     views = []
     for row_key, conflict in found:
         bucket_name, key, version = decode_history_key(row_key)
@@ -124,7 +128,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
     renamed = tuple(RenamedBucket(name, register.detail) for name, register in clashes)
     next_after = found[-1][0].hex() if len(found) == CONFLICTS_PER_PAGE else ""
     users = tuple(RenamedUser(name, register.detail) for name, register in user_clashes)
-    return Conflicts(tuple(views), renamed, next_after, users)
+    return Conflicts(tuple(views), renamed, next_after, users, tuple(settings))
 
 
 async def restore_conflict(

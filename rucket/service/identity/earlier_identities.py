@@ -1,6 +1,7 @@
-"""Repeats a lookup of identities in the states that pending grants have replaced.
+"""Repeats a lookup of identities in the other states that a request must pass.
 
-See `rucket.state.grants.ordering`.
+These are the states that pending grants have replaced (`rucket.state.grants.ordering`), and the
+states that disputed requests have asked for (`rucket.state.grants.setting_conflicts`).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing_extensions import override
 
 from rucket.model.errors import AccessDenied
 from rucket.ports.index import IndexReader
+from rucket.state.grants.disputed_rows import DisputedRows, disputed_values
 from rucket.state.grants.earlier_rows import NOW_HLC, EarlierRows, ReplacedRows
 from rucket.state.grants.ordering import EARLIER_STATES_MAX
 
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.ports.index import ReadSnapshot, Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.grants.disputed_rows import Choice
 
 T = TypeVar("T")
 
@@ -41,7 +44,8 @@ def in_earlier_states(
 ) -> list[tuple[T, int]]:
     """Returns the result of `find` in each state, with the timestamp at which that state began.
 
-    The list starts with the current state. It is empty unless a grant to an identity is pending.
+    The list starts with the current state. It is empty unless a grant to an identity is pending,
+    or a setting of an identity is disputed.
 
     Raises:
         AccessDenied: So many pending grants affect the result that they cannot all be checked.
@@ -49,19 +53,27 @@ def in_earlier_states(
     if isinstance(snapshot, EarlierRows):
         return []
     replaced = context.identities.get(snapshot, "replaced-rows", ReplacedRows)
+    disputed = context.identities.get(snapshot, "disputed-values", disputed_values)
+    if not replaced.ends and not disputed:
+        return []
     results: list[tuple[T, int]] = []
-    end_hlc = NOW_HLC if replaced.ends else None
-    while end_hlc is not None:
-        if len(results) > 4 * EARLIER_STATES_MAX:
-            raise AccessDenied(
-                "Many changes to these permissions are still waiting for replication from another "
-                "region. Try again later."
-            )
-        rows = EarlierRows(snapshot, replaced, end_hlc)
-        # The new context has an empty cache, so every row that matters is read.
-        found = find(replace(context, index=_EarlierIndex(rows)))
-        results.append((found, rows.since_hlc))
-        end_hlc = replaced.end_before(rows.since_hlc)
+    choices: list[Choice] = [frozenset()]
+    for choice in choices:  # The list grows with each disputed entity that a lookup reads.
+        state, end_hlc = DisputedRows(snapshot, disputed, choice), NOW_HLC
+        while True:
+            if len(results) > 4 * EARLIER_STATES_MAX:
+                raise AccessDenied(
+                    "Many changes to these permissions are still waiting for replication from "
+                    "another region, or are listed by `rucket geo conflicts`. Try again later."
+                )
+            rows = EarlierRows(state, replaced, end_hlc)
+            # The new context has an empty cache, so every row that matters is read.
+            found = find(replace(context, index=_EarlierIndex(rows)))
+            results.append((found, 0 if choice else rows.since_hlc))
+            if (previous_hlc := replaced.end_before(rows.since_hlc)) is None:
+                break
+            end_hlc = previous_hlc
+        choices += [each for each in state.further_choices() if each not in choices]
     return results
 
 

@@ -236,7 +236,8 @@ def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityW
 async def move_iam_user(context: ServiceContext, user: User, path: str) -> None:
     """Changes the path of an IAM user."""
     validate_parameter("NewPath", path, PATH)
-    await _update_user(context, user, lambda iam: msgspec.structs.replace(iam, path=path))
+    keys = [user_facts.PATH.key(user.canonical_id)]
+    await _update_user(context, user, lambda iam: msgspec.structs.replace(iam, path=path), keys)
 
 
 # --- Policies
@@ -265,9 +266,7 @@ async def put_policy(context: ServiceContext, user: User, name: str, document: b
             )
         return msgspec.structs.replace(iam, policies=policies)
 
-    is_forced = INLINE_POLICY.repeat_rule(document)
-    forced_keys = [INLINE_POLICY.key(user.canonical_id, name)] if is_forced else []
-    await _update_user(context, user, with_policy, forced_keys)
+    await _update_user(context, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
 
 
 async def delete_policy(context: ServiceContext, user: User, name: str) -> None:
@@ -299,7 +298,8 @@ async def attach_policy(context: ServiceContext, user: User, arn: str) -> None:
         managed = tuple(dict.fromkeys((*iam.managed_policies, arn)))
         return msgspec.structs.replace(iam, managed_policies=managed)
 
-    await _update_user(context, user, with_policy)
+    attachment = user_facts.ATTACHED_POLICY.key(user.canonical_id, arn)
+    await _update_user(context, user, with_policy, [attachment])
 
 
 async def detach_policy(context: ServiceContext, user: User, arn: str) -> None:
@@ -374,8 +374,8 @@ async def set_access_key_active(
         inactive = other_key_ids if is_active else (*other_key_ids, access_key_id)
         return msgspec.structs.replace(iam, inactive_access_key_ids=inactive)
 
-    forced_keys = [] if is_active else [INACTIVE_KEY.key(user.canonical_id, access_key_id)]
-    await _update_user(context, user, with_status, forced_keys)
+    status = INACTIVE_KEY.key(user.canonical_id, access_key_id)
+    await _update_user(context, user, with_status, [status])
 
 
 async def remove_access_key(context: ServiceContext, user: User, access_key_id: str) -> None:

@@ -10,8 +10,8 @@ from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.service.region_support import regions_without_iam_records
+from rucket.service.repeated_requests import writes_to_commit
 from rucket.state.commands import PutEntities
-from rucket.state.entity_kinds import without_repeated_grants
 from rucket.state.iam import user_facts
 from rucket.state.rows import find_user, find_user_name
 
@@ -68,14 +68,14 @@ def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> N
 
 
 async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:
-    """Commits writes atomically, except for grants that already exist.
+    """Commits writes atomically. A write that changes nothing may only be recorded.
 
     Raises:
         S3Error: A precondition has failed (`rucket.state.iam.preconditions`).
     """
     require_support(context, writes)
     with context.index.snapshot() as snapshot:
-        writes = without_repeated_grants(snapshot, writes)
+        writes = writes_to_commit(context.settings, snapshot, writes)
     if not writes:
         return
     try:

@@ -21,6 +21,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.service_key_secrets import seal_secret
 from rucket.service.identity.user_administration import check_field
 from rucket.service.identity.users import has_owner, user_created_hlc
+from rucket.service.repeated_requests import writes_to_commit
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE
@@ -36,7 +37,6 @@ from rucket.state.credentials.service_keys import (
     is_disabled_by_owner,
     user_block_name,
 )
-from rucket.state.entity_kinds import without_repeated_grants
 from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix
 from rucket.state.rows import prefix_end
 
@@ -149,7 +149,7 @@ async def update_service_key(
         raise InvalidArgument("The request does not specify any changes. Set at least one field.")
     with context.index.snapshot() as snapshot:
         writes += _party_writes(snapshot, key, properties, is_owner=is_owner)
-        changes = without_repeated_grants(snapshot, writes)
+        changes = writes_to_commit(context.settings, snapshot, writes)
     if changes:
         await _commit(context, changes)
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.entities import EntityWrite
 from rucket.model.errors import (
     ConditionalRequestConflict,
     InvalidArgument,
@@ -31,9 +32,10 @@ from rucket.service.commits import committed, committed_or_conflicted, new_commi
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import derived_account_id, new_account_id
 from rucket.service.node_versions import require_version
+from rucket.service.repeated_requests import writes_to_commit
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
 from rucket.state.credentials.service_keys import find_service_key
-from rucket.state.iam.user_facts import DISABLED, writes_between
+from rucket.state.iam.user_facts import DISABLED, facts_in, writes_between
 from rucket.state.outcomes import Committed
 from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import (
@@ -206,7 +208,7 @@ async def update_user(
         is_disabled=user.is_disabled if is_disabled is None else is_disabled,
     )
     _check_user(context, changed)
-    forced_keys = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    forced_keys = [] if is_disabled is None else [DISABLED.key(user.canonical_id)]
     if not await commit_user_change(context, user, changed, forced_keys):
         raise ConditionalRequestConflict(f"Another request has changed user {name}. Try again.")
     return get_user(context, name)
@@ -220,8 +222,8 @@ async def commit_user_change(
     Before cluster version 4, the whole record is committed instead.
 
     Args:
-        forced_keys: the attributes to write even if they are unchanged. An attribute belongs here
-            if the request sets it explicitly and it can restrict the user's access.
+        forced_keys: the attributes that the request sets explicitly. If they are unchanged,
+            `rucket.service.repeated_requests` decides what is committed.
 
     Returns:
         False if the user has changed since `before` was read, and nothing was committed.
@@ -232,11 +234,21 @@ async def commit_user_change(
     command: PutUser | PutEntities
     if not context.index.read(supports_entities):
         command = PutUser(new_commit_id(context), after)
-    elif writes := writes_between(before, after, forced_keys):
+    elif writes := _requested_writes(context, before, after, forced_keys):
         command = PutEntities(new_commit_id(context), writes)
     else:
         return True
     return isinstance(committed_or_conflicted(await context.commits.commit(command)), Committed)
+
+
+def _requested_writes(
+    context: ServiceContext, before: User, after: User, named_keys: Collection[EntityKey]
+) -> tuple[EntityWrite, ...]:
+    changes, values = writes_between(before, after), facts_in(after)
+    unchanged = [key for key in named_keys if all(key != each.key for each in changes)]
+    repetitions = [EntityWrite(key, values.get(key)) for key in unchanged]
+    with context.index.snapshot() as snapshot:
+        return *changes, *writes_to_commit(context.settings, snapshot, repetitions)
 
 
 async def delete_user(context: ServiceContext, name: str) -> None:

@@ -7,7 +7,8 @@ effect immediately in all workers.
 
 A key only proves who its user is. While a grant from another region is pending, the current key is
 therefore combined with each earlier state of its user. An application that has rotated its key
-keeps working, and the new key has no permission that the old key would have lacked.
+keeps working, and the new key has no permission that the old key would have lacked. A user's first
+key replaces nothing, so that key is itself a grant.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
 from rucket.state.access.access_effects import key_grant_hlcs
 from rucket.state.credentials.service_keys import ServiceKey, find_service_key
+from rucket.state.grants.dependencies import first_key_hlcs
 from rucket.state.grants.earlier_rows import EarlierRows, current_rows
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import type_count
@@ -94,6 +96,10 @@ def _stored_credentials(
     access_key = find_access_key(current_rows(snapshot), access_key_id)
     if access_key is None:
         return _service_key_credentials(context, snapshot, access_key_id)
+    if isinstance(snapshot, EarlierRows) and snapshot.is_any_pending(
+        first_key_hlcs(snapshot.current, access_key)
+    ):
+        return None
     user = _owner_of(snapshot, access_key)
     if user is None or user.is_disabled:
         return None

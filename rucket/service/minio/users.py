@@ -149,7 +149,7 @@ async def set_user_disabled(context: ServiceContext, user: User, *, is_disabled:
     Raises:
         NoSuchEntity: The user no longer exists.
     """
-    forced_keys = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    forced_keys = [DISABLED.key(user.canonical_id)]
     for _ in range(_ATTEMPTS_MAX):
         found = context.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id))
         if found is None:

@@ -36,6 +36,8 @@ from rucket.service.authorization.decision import (
 )
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import ACCOUNT_ID_LENGTH, account_id_of, is_user
+from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.repeated_requests import record_of_document
 from rucket.service.s3.declared_buckets import (
     check_bucket_removal,
     check_configuration_removal,
@@ -49,6 +51,7 @@ from rucket.state.commands import (
     DeleteBucket,
     PutBucketConfiguration,
     PutBucketVersioning,
+    PutEntities,
 )
 from rucket.state.grants.lost_grants import document_timestamps, has_lost_grant
 from rucket.state.regions.restore_notes import records_changes
@@ -266,8 +269,9 @@ async def put_configuration(
         configuration=configuration,
         document=document,
     )
-    if not context.index.read(lambda snapshot: _is_repeated_grant(snapshot, command)):
-        committed(await context.commits.commit(command))
+    chosen = context.index.read(lambda rows: _command_to_commit(context, rows, command))
+    if chosen is not None:
+        committed(await context.commits.commit(chosen))
 
 
 async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:
@@ -371,9 +375,24 @@ async def iter_buckets(context: ServiceContext) -> AsyncIterator[BucketInfo]:
         await context.tasks.sleep(0)
 
 
+def _command_to_commit(
+    context: ServiceContext, snapshot: Snapshot, command: PutBucketConfiguration
+) -> PutBucketConfiguration | PutEntities | None:
+    """Returns the command itself, or what replaces it if it asks for the current document."""
+    if not are_guarantees_in_force(snapshot, context.settings.other_regions):
+        return None if _is_repeated_grant(snapshot, command) else command
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is None or bucket.bucket_id != command.bucket_id:
+        return command
+    asked = bucket, command.configuration, command.document
+    record = record_of_document(context.settings, snapshot, *asked)
+    return command if record is None else PutEntities(command.commit_id, (record,))
+
+
 def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bool:
     """Returns whether a command repeats an access setting that could replace a stricter one.
 
+    This rule applies until the guarantees between regions are in force.
     Such a request is not committed, because its new timestamp would undo a revocation that has not
     yet arrived from another region. `without_repeated_grants` does the same for identities. A
     repetition is committed if it confirms a grant whose earlier changes were lost.

@@ -25,6 +25,7 @@ from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
 from rucket.state.regions.entities import find_entity, is_denial
+from rucket.state.regions.setting_requests import SETTING_REQUEST
 from rucket.state.versions.object_lock import COMPLIANCE
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ _ENTITY_KINDS: Final = {
         *(_PROPERTIES["name"], _PROPERTIES["description"], service_keys.OWNED_KEY, KEY_USE),
         # A session gets its permissions from other entities, and a bucket from its own row.
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
+        SETTING_REQUEST,  # It can only restrict, through the conflict of its setting.
     ),
     AccessEffect.REVOCATION: (
         *(user_facts.DELETION, user_facts.DISABLED, user_facts.INACTIVE_KEY),

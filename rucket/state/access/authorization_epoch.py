@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"
 PENDING_GRANT_PREFIX: Final = b"held-grant/"
+SETTING_CONFLICT_PREFIX: Final = b"setting-conflict/"
 
 WATCHED_TABLES: Final = frozenset(
     {
@@ -100,7 +101,9 @@ def _describes_membership(table: Table, key: bytes) -> bool:
 
 def _affects_authorization(table: Table, key: bytes, kinds: Mapping[int, EntityKind[Any]]) -> bool:
     if table is Table.META:
-        return key == CLUSTER_VERSION or key.startswith(PENDING_GRANT_PREFIX)
+        return key == CLUSTER_VERSION or key.startswith(
+            (PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)
+        )
     if table is Table.ENTITIES and key:
         return kinds[key_of_entity_row(key).kind].affects_authorization
     return True

@@ -61,7 +61,7 @@ class ReplacedRows:
                 history = self.values.setdefault((row.table, row.key), [])
                 history.append((pending, row.value))
         self._sorted = sorted(self.values)
-        self.restores_records = cluster_version(snapshot) >= GRANT_TIMES_VERSION
+        self.restores_records = bool(changes) and cluster_version(snapshot) >= GRANT_TIMES_VERSION
 
     def end_before(self, hlc: int) -> int | None:
         """Returns the end of the newest state that lacks the change with this timestamp."""

@@ -7,13 +7,16 @@ merge. The new permissions are stored as usual, and the replaced permissions are
 once, and the granting part takes effect on release. A release only discards earlier permissions, so
 it cannot undo a later revocation.
 
-A new key or secret is not a grant. It authenticates a user, whose own grants stay pending
+A further key or a new secret is not a grant. It authenticates a user, whose own grants stay pending
 (`rucket.service.identity.users`).
 
-A grant is released when the region that made it has delivered the object changes that preceded it.
-If no region has claimed the grant, every region must have delivered all changes up to its time,
-and the grant must not be pending in any of them. If such a region loses changes or is removed, the
-grant stays pending (`rucket.state.grants.lost_grants`).
+A grant whose request names its dependencies is pending in every region, including its own, until
+they have arrived (`rucket.state.grants.dependencies`). The grants of earlier releases and of
+declarations have no request. They are released when the region that made them has delivered the
+object changes that preceded them. If no region has claimed such a grant, every region must have
+delivered all changes up to its time, and the grant must not be pending in any of them. If an
+awaited region loses changes or is removed, the grant stays pending
+(`rucket.state.grants.lost_grants`).
 """
 
 from __future__ import annotations
@@ -29,9 +32,11 @@ from rucket.model.buckets.configurations import (
     PublicAccessBlock,
     encode_configuration,
 )
+from rucket.model.entities import Entity
 from rucket.model.feature_versions import (
     FURTHER_KEYS_VERSION,
     GRANT_TIMES_VERSION,
+    GUARANTEES_VERSION,
     RESTRICTIONS_VERSION,
 )
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
@@ -52,6 +57,13 @@ from rucket.state.commands import (
     MergeVersion,
     NoteStream,
     PutBucketConfiguration,
+    SettingCommand,
+)
+from rucket.state.grants.dependencies import (
+    first_key_hlcs,
+    narrowed,
+    still_awaited,
+    with_dependencies,
 )
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
@@ -66,8 +78,12 @@ from rucket.state.grants.pending_grants import (
     relayed_grants,
     reported_progress,
 )
-from rucket.state.regions.entities import ENTITY
-from rucket.state.rows import BUCKET, Codec, find_bucket
+from rucket.state.grants.request_recording import record_requests
+from rucket.state.grants.setting_conflicts import disputed_documents, update_conflicts
+from rucket.state.grants.setting_values import setting_value
+from rucket.state.regions.entities import ENTITY, entity_row_key, key_of_entity_row
+from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUEST
+from rucket.state.rows import ACCESS_KEY, BUCKET, Codec, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:
@@ -76,6 +92,8 @@ if TYPE_CHECKING:
     from rucket.model.grant_order import DeliveryProgress
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import Command
+    from rucket.state.grants.setting_conflicts import LosingRequest
+    from rucket.state.regions.setting_requests import Setting
 
     Replaced = Mapping[tuple[Table, bytes], bytes | None]
 
@@ -84,6 +102,8 @@ EARLIER_ACCESS_CODEC: Final = Codec(EarlierAccess)
 
 EARLIER_STATES_MAX: Final = 16
 """The number of earlier states against which a request is checked. More states deny access."""
+
+_DISPUTED_STATES_MAX: Final = 64
 
 _PRIVATE: Final[dict[str, bytes | None]] = {
     ACL: None,
@@ -115,20 +135,29 @@ def update_pending_grants(
     if cluster_version(transaction) < RESTRICTIONS_VERSION:
         return
     buckets = {key.decode() for table, key in replaced if table is Table.BUCKETS}
+    dependencies = command.dependencies if isinstance(command, SettingCommand) else None
+    ended: Mapping[Setting, list[LosingRequest]] = {}
+    if cluster_version(transaction) >= GUARANTEES_VERSION and replaced:
+        if isinstance(command, SettingCommand) and dependencies is not None:
+            record_requests(command, hlc, replaced, transaction)
+        ended = update_conflicts(replaced, transaction)
+        buckets |= {each.owner for each in ended if each.kind == BUCKET_SETTING}
     if reports_progress(command):
         buckets |= _release(transaction)
     elif isinstance(command, _MERGES):
         _record(command, hlc, replaced, transaction)
+    elif isinstance(command, SettingCommand) and dependencies is not None:
+        change = AwaitedChange(hlc, command.region, dependencies=dependencies)
+        buckets |= _override(command, replaced, transaction, change)
+        _record(command, hlc, replaced, transaction)
     else:
         buckets |= _override(command, replaced, transaction)
+    _hold_ended_disputes(ended, hlc, transaction)
     if buckets:
         _store_earlier_access(sorted(buckets), transaction)
 
 
 def _record(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
-    progress = reported_progress(transaction)
-    if not progress and not RELAYS.names(transaction, 1):
-        return
     grants = [_identity_grant(command, replaced, transaction)]
     grants += [
         _bucket_grant(key.decode(), value, transaction)
@@ -136,10 +165,36 @@ def _record(command: Command, hlc: int, replaced: Replaced, transaction: Transac
         if table is Table.BUCKETS
     ]
     for grant in grants:
-        if (pending := _with_progress(grant, progress, transaction)).awaited:
-            transaction.put(
-                Table.META, pending_grant_key(hlc, pending.bucket), PENDING_GRANT.encode(pending)
-            )
+        _add(pending_grant_key(hlc, grant.bucket), grant, transaction)
+
+
+def _add(key: bytes, grant: PendingGrant, transaction: Transaction) -> None:
+    """Stores a grant, unless its predecessors have already arrived."""
+    if not grant.awaited:
+        return
+    pending = _with_progress(grant, reported_progress(transaction), transaction)
+    if pending.awaited:
+        transaction.put(Table.META, key, PENDING_GRANT.encode(pending))
+
+
+def _hold_ended_disputes(
+    ended: Mapping[Setting, list[LosingRequest]], hlc: int, transaction: Transaction
+) -> None:
+    """Keeps the value of a disputed request in force while the request that ended it is pending."""
+    for setting, losers in ended.items():
+        if setting.kind == BUCKET_SETTING and setting.name not in ORDERED_DOCUMENTS:
+            continue
+        requests = setting_value(transaction, setting).requests
+        awaited = _awaiting(sorted(each.hlc for each in requests)[-1:])
+        for loser in losers:
+            if setting.kind == BUCKET_SETTING:
+                grant = PendingGrant(awaited, setting.owner, {setting.name: loser.value})
+            else:
+                earlier = ENTITY.encode(Entity(setting.entity_key, loser.value, loser.hlc))
+                row = EarlierRow(Table.ENTITIES, entity_row_key(setting.entity_key), earlier)
+                grant = PendingGrant(awaited, rows=(row,))
+            suffix = f"/{loser.region}/{setting.encode()}".encode()
+            _add(pending_grant_key(hlc, grant.bucket) + suffix, grant, transaction)
 
 
 def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) -> PendingGrant:
@@ -147,6 +202,8 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
     keys_wait = cluster_version(snapshot) < FURTHER_KEYS_VERSION
     for (table, key), before in replaced.items():
         if table not in IDENTITY_TABLES or (after := snapshot.get(table, key)) == before:
+            continue
+        if table is Table.ENTITIES and key_of_entity_row(key).kind == SETTING_REQUEST.number:
             continue
         rows.append(EarlierRow(table, key, before))
         if after is None:
@@ -160,6 +217,8 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
                 timestamps |= key_grant_hlcs(snapshot, entity.key.owner, entity.key.name)
         elif keys_wait and table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
             timestamps.add(command.changed_hlc)
+        elif table is Table.ACCESS_KEYS and before is None:
+            timestamps |= first_key_hlcs(snapshot, ACCESS_KEY.decode(after))
     return PendingGrant(_awaiting(timestamps), rows=tuple(rows))
 
 
@@ -196,9 +255,12 @@ def _with_progress(
     """Returns a grant without the changes whose predecessors have arrived."""
     complete = {region: each.complete_hlc(grant.bucket) for region, each in progress.items()}
     awaited = []
-    for stored in grant.awaited:
+    for stored in with_dependencies(grant, snapshot).awaited:
         if stored.is_lost:
             awaited.append(stored)
+            continue
+        if stored.dependencies is not None:
+            awaited += still_awaited(stored, grant.bucket, progress, snapshot)
             continue
         claims = (
             AwaitedChange(stored.hlc, region, each.prerequisites[stored.hlc])
@@ -229,10 +291,18 @@ def _release(transaction: Transaction) -> set[str]:
     return _store(stored, updated, transaction)
 
 
-def _override(command: Command, replaced: Replaced, transaction: Transaction) -> set[str]:
+def _override(
+    command: Command,
+    replaced: Replaced,
+    transaction: Transaction,
+    change: AwaitedChange | None = None,
+) -> set[str]:
     """Discards the earlier values of what a local client has set or deleted since.
 
     Returns the buckets whose grants have been released.
+
+    Args:
+        change: The command's own dependencies. The earlier values still wait for these regions.
     """
     stored, updated = pending_grants(transaction), {}
     for key, grant in stored.items():
@@ -246,6 +316,18 @@ def _override(command: Command, replaced: Replaced, transaction: Transaction) ->
             or (row.table is not Table.ENTITIES and transaction.get(row.table, row.key) is not None)
         )
         updated[key] = msgspec.structs.replace(grant, documents=documents, rows=rows)
+        if change is not None and updated[key] != grant:
+            overridden = PendingGrant(
+                tuple(narrowed(each, change) for each in grant.awaited),
+                grant.bucket,
+                {name: each for name, each in grant.documents.items() if name not in documents},
+                tuple(row for row in grant.rows if row not in rows),
+            )
+            if documents or rows:
+                _add(key + f"/{change.hlc:016x}".encode(), overridden, transaction)
+            else:
+                progress = reported_progress(transaction)
+                updated[key] = _with_progress(overridden, progress, transaction)
     return _store(stored, updated, transaction)
 
 
@@ -289,7 +371,8 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)
-        if pending:
+        disputed = disputed_documents(transaction, name)
+        if pending or disputed:
             is_timed = cluster_version(transaction) >= GRANT_TIMES_VERSION
             state = bucket_state(transaction, name)
             changed_hlcs = {
@@ -297,6 +380,7 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
                 for each in ORDERED_DOCUMENTS
             }
             earlier = _earlier_access(list(pending.values()), changed_hlcs, is_timed=is_timed)
+            earlier = _with_disputes(earlier, disputed)
             documents[EARLIER_ACCESS] = (
                 EARLIER_ACCESS_CODEC.encode(earlier)
                 if is_timed
@@ -305,6 +389,21 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
         if documents != bucket.configurations:
             changed = msgspec.structs.replace(bucket, configurations=documents)
             transaction.put(Table.BUCKETS, name.encode(), BUCKET.encode(changed))
+
+
+def _with_disputes(
+    earlier: EarlierAccess, disputed: Mapping[str, list[bytes | None]]
+) -> EarlierAccess:
+    """Adds every combination of the disputed values, both to the current and to earlier states."""
+    if not disputed:
+        return earlier
+    states = [{}, *earlier.states]
+    for name, values in disputed.items():
+        states += [state | {name: value} for state in states for value in values]
+        if len(states) > _DISPUTED_STATES_MAX:
+            return EarlierAccess((dict.fromkeys(disputed) | _PRIVATE, *earlier.states))
+    # A dispute has no end, so the ends of the other states are left out too.
+    return EarlierAccess(tuple(states[1:]))
 
 
 def _earlier_access(

@@ -16,6 +16,7 @@ import msgspec
 
 from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
+from rucket.model.setting_requests import Dependencies  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.notes import Note
@@ -36,17 +37,28 @@ class AwaitedChange(Record, frozen=True):
         region: The region that made the change. Empty until that region has reported the change.
         needs_hlc: The timestamp up to which the object changes of that region must have arrived.
         is_lost: Whether those changes will never arrive (`rucket.state.grants.lost_grants`).
+        dependencies: What the change's request names (`rucket.state.grants.dependencies`). They
+            replace `needs_hlc`. None for a change of an earlier release or of a declaration.
     """
 
     hlc: Hlc
     region: str = ""
     needs_hlc: Hlc = 0
     is_lost: bool = False
+    dependencies: Dependencies | None = None
 
     def directly_follows(self, earlier: AwaitedChange) -> bool:
         """Returns whether one region made both changes, and changed no object between them."""
+        if self.dependencies is not None or earlier.dependencies is not None:
+            return _removals(self) == _removals(earlier)
         is_same_region = bool(self.region) and self.region == earlier.region
         return is_same_region and self.needs_hlc == earlier.needs_hlc
+
+
+def _removals(change: AwaitedChange) -> dict[str, int] | None:
+    if change.dependencies is None:
+        return None
+    return {name: each.removal_hlc for name, each in change.dependencies.items()}
 
 
 class RelayedGrant(Record, frozen=True):

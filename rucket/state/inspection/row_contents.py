@@ -30,6 +30,7 @@ from rucket.state import rows
 from rucket.state.access.authorization_epoch import (
     AUTHORIZATION_EPOCH,
     PENDING_GRANT_PREFIX,
+    SETTING_CONFLICT_PREFIX,
     decode_epoch_row,
 )
 from rucket.state.buckets.quota_counters import quota_problems
@@ -141,7 +142,7 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
         return DecodedRow({"name": name}, DECLARED_KEYS.decode(value))
     if key == MASTER_KEY_USAGE:
         return DecodedRow({"name": name}, KEY_USAGE.decode(value))
-    if key.startswith(PENDING_GRANT_PREFIX):
+    if key.startswith((PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)):
         # The contents are left out, because they may include sealed secrets.
         return DecodedRow({"name": name}, {"size_bytes": len(value)})
     if key == rows.PLACEMENT:

@@ -85,7 +85,8 @@ class EntityKind(Generic[T]):
             advances the authorization epoch (`rucket.state.access.authorization_epoch`).
         repeat_rule: Whether a value is written even if the entity already has it. Such a write
             overrides changes that have not yet arrived from other regions, so only restrictions
-            qualify. Use `bool` for a flag that restricts access.
+            qualify. Use `bool` for a flag that restricts access. While the guarantees between
+            regions are in force, `rucket.state.access.repetitions` decides instead.
     """
 
     number: int
@@ -117,12 +118,16 @@ class EntityKind(Generic[T]):
         rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
         return [ENTITY.decode(value) for _, value in rows]
 
+    def is_unchanged(self, snapshot: Snapshot, write: EntityWrite) -> bool:
+        """Returns whether an entity already has the value of a write."""
+        value = None if write.value is None else self.codec.decode(write.value)
+        stored = self.get(snapshot, write.key.owner, write.key.name)
+        return value == stored or (value is False and stored is None)
+
     def is_repeated_grant(self, snapshot: Snapshot, write: EntityWrite) -> bool:
         """Returns whether a write changes nothing here and could undo a revocation elsewhere."""
         value = None if write.value is None else self.codec.decode(write.value)
-        stored = self.get(snapshot, write.key.owner, write.key.name)
-        is_unchanged = value == stored or (value is False and stored is None)
-        return is_unchanged and not self.repeat_rule(value)
+        return self.is_unchanged(snapshot, write) and not self.repeat_rule(value)
 
     def merge(self, transaction: Transaction, entity: Entity) -> bool:
         """Stores an entity if it wins under the merge rule. Returns whether it was stored."""

@@ -10,6 +10,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.entity_kinds import KINDS, VIEWS, is_storable
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.regions.entities import put_entity
+from rucket.state.regions.setting_requests import SETTING_REQUEST
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,7 +54,9 @@ def merge_entities(command: MergeEntities, hlc: int, transaction: Transaction) -
     """
     if not are_storable(transaction, command.entities):
         return UNSTORABLE
-    if any(entity.newest_hlc >= hlc for entity in command.entities):
+    # A request has a single writer, and must be stored no later than the row that it has written.
+    ordered = (each for each in command.entities if each.key.kind != SETTING_REQUEST.number)
+    if any(entity.newest_hlc >= hlc for entity in ordered):
         return Conflicted()
     return Committed(hlc, existed=not merge_all(command.entities, transaction))
 

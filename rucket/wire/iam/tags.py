@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import ValidationError
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.iam_validation import check_tag_key, check_tags
+from rucket.service.repeated_requests import record_repetitions
 from rucket.state.iam.kinds import TAG, RecordType, Tag, values_of
 from rucket.state.iam.links import USER
 from rucket.state.iam.quotas import TAGS_MAX
@@ -115,6 +116,9 @@ async def _untag(subject_type: str, call: Call) -> Value:
         authorized_subject(call, subject_type, {"aws:tagkeys": stored_keys})
     _authorize_principal_tags(call, subject)
     await commit_writes(call.context, *(subject.tag_kind.write(subject.id, None, n) for n in names))
+    absent = {_entity_name(subject_type, key) for key in keys} - stored.keys()
+    removals = (subject.tag_kind.write(subject.id, None, name) for name in sorted(absent))
+    await record_repetitions(call.context, *removals)
     return {}
 
 

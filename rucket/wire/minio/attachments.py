@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument
-from rucket.state.iam.kinds import RecordType
+from rucket.service.repeated_requests import record_repetitions, record_replacement
+from rucket.state.iam.kinds import RecordType, is_built_in
 from rucket.state.iam.links import USER
+from rucket.state.iam.user_facts import ATTACHED_POLICY
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_detachment
@@ -19,6 +21,7 @@ from rucket.wire.minio.errors import MinioError, not_found
 from rucket.wire.minio.users import group_names_of, policy_names_of
 
 if TYPE_CHECKING:
+    from rucket.model.entities import EntityWrite
     from rucket.wire.iam.subjects import Subject
     from rucket.wire.minio.call import AdminCall
 
@@ -45,6 +48,7 @@ class _Change:
             (USER, association.user) if association.user else (_GROUP, association.group)
         )
         self._steps: dict[tuple[str, str], str] = {}
+        self._repetitions: list[EntityWrite] = []
         self.policy_names = list(dict.fromkeys(association.policies))
         call.audit_parameters[identifying_parameter(self._type)] = self._name
         call.audit_parameters["PolicyName"] = ",".join(self.policy_names)
@@ -59,22 +63,25 @@ class _Change:
     def attach(self, name: str) -> None:
         """Queues a policy to be attached, unless it is already attached."""
         policy = self._call.find(RecordType.POLICY, name)
-        action, _ = self._authorize("Attach", name, policy)
+        action, holder = self._authorize("Attach", name, policy)
         if policy is None or policy.name != name:
             raise not_found(RecordType.POLICY, name)
         attach_call = self._call.as_iam(action)
         authorize_grant(attach_call, documents_of(attach_call, policy))
         if all(each.id != policy.id for each in self.attached()):
             self._steps[action, policy.arn] = name
+        else:
+            self._repetitions.append(_attachment(holder, policy, is_attached=True))
 
     def detach(self, name: str) -> None:
         """Queues a policy to be detached, if it is attached."""
         policies = [each for each in self.attached() if each.name == name]
         if not policies:
             policy = self._call.find(RecordType.POLICY, name)
-            self._authorize("Detach", name, policy)
+            _, holder = self._authorize("Detach", name, policy)
             if policy is None or policy.name != name:
                 raise not_found(RecordType.POLICY, name)
+            self._repetitions.append(_attachment(holder, policy, is_attached=False))
         for policy in policies:
             action, holder = self._authorize("Detach", name, policy)
             detach_call = self._call.as_iam(action)
@@ -92,7 +99,14 @@ class _Change:
         for action, arn in self._steps:
             holder = {identifying_parameter(self._type): self._name}
             await self._call.iam(action, PolicyArn=arn, **holder)
+        await record_repetitions(self._call.context, *self._repetitions)
         return list(dict.fromkeys(self._steps.values()))
+
+
+def _attachment(holder: Subject, policy: Subject, *, is_attached: bool) -> EntityWrite:
+    is_in_row = holder.type == USER and is_built_in(policy.id)
+    kind = ATTACHED_POLICY if is_in_row else holder.attachment_kind
+    return kind.write(holder.id, is_attached or None, policy.id)
 
 
 async def _apply_change(call: AdminCall, change: _Change, element: str) -> object:
@@ -135,6 +149,11 @@ async def _set(call: AdminCall) -> None:
         if policy.name not in names:
             change.detach(policy.name)
     await change.apply()
+    # Another region may have attached a policy that has not arrived.
+    action = f"Detach{TITLES[holder_type]}Policy"
+    if (found := call.find(holder_type, holder)) and call.is_allowed(action, found):
+        kinds = [found.attachment_kind, *([ATTACHED_POLICY] if holder_type == USER else [])]
+        await record_replacement(call.context, kinds, found.id)
 
 
 def _group_mapping(call: AdminCall, name: str) -> object:

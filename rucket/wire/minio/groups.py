@@ -10,8 +10,10 @@ import msgspec
 from rucket.model.errors import DeleteConflict, EntityAlreadyExists
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.minio.users import reject_case_conflict
+from rucket.service.repeated_requests import record_repetitions
 from rucket.state.iam import links
 from rucket.state.iam.kinds import GROUP_DISABLED, RecordType
+from rucket.state.iam.user_facts import MEMBERSHIP
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_deletion
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
@@ -60,6 +62,8 @@ async def _update_members(call: AdminCall) -> None:
         for user in _existing_users(call, names):
             if group.name in group_names_of(call, user):
                 await call.iam("RemoveUserFromGroup", GroupName=group.name, UserName=user.name)
+            else:
+                await record_repetitions(call.context, MEMBERSHIP.write(user.id, None, group.id))
     else:
         await _remove(call, call.subject(_GROUP, payload.group, "DeleteGroup"))
 

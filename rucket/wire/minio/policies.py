@@ -13,8 +13,9 @@ from rucket.service.identity.identities import document_of
 from rucket.service.identity.policy_versions import default_version_of, versions_of
 from rucket.service.minio.policy_translation import original_of, translate_policy
 from rucket.service.minio.users import reject_case_conflict
+from rucket.service.repeated_requests import record_repetitions
 from rucket.state.iam import links
-from rucket.state.iam.kinds import RecordType
+from rucket.state.iam.kinds import DEFAULT_VERSION, RecordType
 from rucket.state.iam.quotas import VERSIONS_MAX
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_deletion
@@ -96,6 +97,8 @@ async def _replace(call: AdminCall, policy: Subject, document: bytes) -> None:
     replace_call = call.as_iam("CreatePolicyVersion")
     current = documents_of(replace_call, policy)
     if current == [document]:
+        default = call.context.index.read(lambda rows: default_version_of(rows, policy.id))
+        await record_repetitions(call.context, DEFAULT_VERSION.write(policy.id, default))
         return
     authorize_grant(replace_call, [document])
     authorize_removal(replace_call, policy, current)

@@ -54,10 +54,10 @@ async def receive_early_changes(
     context: ServiceContext, batch: Batch, merge: Callable[[Batch], Awaitable[BatchResponse]]
 ) -> BatchResponse:
     """Merges a batch that overtakes object data. What is left out counts as taken."""
-    assert batch.order is not None, "the batch comes from the restriction lane"
+    order = batch.order
     # The report comes first, so that a grant that overtakes nothing is never pending.
-    is_reliable = await record_progress(context, batch.region, batch.order)
-    cleared = frozenset(batch.order.cleared if is_reliable else ())
+    is_reliable = order is not None and await record_progress(context, batch.region, order)
+    cleared = frozenset(order.cleared if order is not None and is_reliable else ())
 
     def select(snapshot: Snapshot) -> tuple[Batch, list[int]]:
         states = [_mergeable_part(snapshot, each) for each in batch.buckets]
@@ -70,10 +70,10 @@ async def receive_early_changes(
         return without_gaps(batch, states, changes)
 
     selected, sources = await context.index.query(select)
-    response = await merge(msgspec.structs.replace(selected, order=None))
+    response = await merge(msgspec.structs.replace(selected, order=None, is_early=False))
     results = dict(zip(sources, response.results, strict=True))
     ordered = (results.get(index, Result.TAKEN) for index in range(len(batch.changes)))
-    summary = context.index.read(pending_summary) if batch.order.read_hlc else None
+    summary = context.index.read(pending_summary) if order is not None and order.read_hlc else None
     return BatchResponse(tuple(ordered), response.ahead_ms, pending_grants=summary)
 
 

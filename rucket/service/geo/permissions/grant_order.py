@@ -24,6 +24,7 @@ from rucket.service.geo.progress.stream_notes import (
     STREAM_PREFIX,
 )
 from rucket.state.cluster_version import cluster_version
+from rucket.state.grants.dependencies import awaited_position, regions_behind
 from rucket.state.grants.pending_grants import (
     PROGRESS,
     RELAYS,
@@ -51,9 +52,13 @@ _LISTED_MAX: Final = 1000
 
 
 def claimed_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
-    """Returns a region's log position at its last report of a permission change."""
+    """Returns a region's log position at its last report of a permission change.
+
+    If a pending grant depends on a later position of that region, the result is that position.
+    """
     progress = reported_progress(snapshot).get(region)
-    return None if progress is None else progress.claimed
+    positions = progress and progress.claimed, awaited_position(snapshot, region)
+    return max(filter(None, positions), key=lambda each: each.hlc, default=None)
 
 
 def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
@@ -122,9 +127,10 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
         is_outdated = awaits_backfill(snapshot, region)
         stores_removals = cluster_version(snapshot) >= GUARANTEES_VERSION
+        claimed = claimed_position(snapshot, region) if order.lost else None
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
-    elif stored is not None and order.lost and order.lost == stored.claimed:
+    elif stored is not None and order.lost and order.lost == claimed:
         # The region may lack its own last revocations although it has the stream's last position.
         await comparison_notes.commit_notes(context, *comparison_notes.loss_notes(context))
         # The clock of the returning region may be behind, but no reported grant is newer.
@@ -210,10 +216,13 @@ def lost_grant_holds(snapshot: Snapshot) -> list[Hold]:
 
 def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
     """Describes the oldest pending grants that wait for object changes from a region."""
-    holds, progress = Holds(), reported_progress(snapshot).get(region)
+    holds, reported = Holds(), reported_progress(snapshot)
+    progress = reported.get(region)
     for grant in pending_grants(snapshot, HOLDS_PER_JOB_MAX).values():
         if any(
-            each.region == region
+            region in regions_behind(each, grant.bucket, reported, snapshot)
+            if each.dependencies is not None
+            else each.region == region
             if each.region
             else (progress is not None and progress.complete_hlc(grant.bucket) < each.hlc)
             or (each.hlc, region) in relayed_grants(snapshot, each.hlc)

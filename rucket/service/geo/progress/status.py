@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import LogPositionLostError
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
@@ -22,8 +23,11 @@ from rucket.service.geo.progress.stream_notes import (
     WITHHELD,
     StreamState,
 )
+from rucket.service.geo.setting_conflicts import list_setting_conflicts
+from rucket.service.region_support import are_guarantees_in_force, regions_without_guarantees
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import changes_of
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.rows import applied_position
@@ -124,12 +128,36 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     permissions: PermissionsView | None = None
 
 
+class GuaranteesView(msgspec.Struct, frozen=True):
+    """Whether the guarantees between regions apply to the requests of this region, or why not."""
+
+    in_force: bool
+    reason: str = ""
+
+
+def _view_guarantees(snapshot: Snapshot, settings: ServiceSettings) -> GuaranteesView | None:
+    if not settings.other_regions:
+        return None
+    if not joined_region_name(snapshot):
+        reason = "this region has not joined the other regions"
+    elif are_guarantees_in_force(snapshot, settings.other_regions):
+        return GuaranteesView(in_force=True)
+    elif cluster_version(snapshot) < GUARANTEES_VERSION:
+        reason = "the upgrade of this region has not been finalized"
+    else:
+        names = ", ".join(regions_without_guarantees(snapshot, settings.other_regions))
+        reason = f"these regions have not reported a finalized upgrade: {names}"
+    return GuaranteesView(in_force=False, reason=reason)
+
+
 class GeoView(msgspec.Struct, frozen=True):
     """The multi-region status of the local region.
 
     Attributes:
         conflict_count: The number of versions that lost to a concurrent write in another region.
-        pending_grants: The number of grants from other regions that do not work here yet.
+        pending_grants: The number of grants that do not work here yet.
+        guarantees: None if there are no other regions.
+        setting_conflict_count: The number of settings that `rucket geo conflicts` lists.
     """
 
     region: str
@@ -137,6 +165,8 @@ class GeoView(msgspec.Struct, frozen=True):
     conflict_count: int
     regions: tuple[OtherRegionView, ...]
     pending_grants: int = 0
+    guarantees: GuaranteesView | None = None
+    setting_conflict_count: int = 0
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
@@ -168,6 +198,8 @@ class _IndexState(NamedTuple):
     comparisons: dict[str, PeerComparison]
     permissions: dict[str, PermissionsView]
     pending_grants: int
+    guarantees: GuaranteesView | None
+    setting_conflict_count: int
 
 
 def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
@@ -194,6 +226,8 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
         comparisons,
         {name: view_permissions(snapshot, name) for name in settings.other_regions},
         pending_summary(snapshot).count,
+        _view_guarantees(snapshot, settings),
+        len(list_setting_conflicts(snapshot)),
     )
 
 
@@ -237,6 +271,8 @@ def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader)
         index_state.conflict_count,
         tuple(regions),
         index_state.pending_grants,
+        index_state.guarantees,
+        index_state.setting_conflict_count,
     )
 
 

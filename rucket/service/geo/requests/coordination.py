@@ -35,6 +35,7 @@ from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.setting_changes import SettingChanges, changes_setting
 from rucket.service.geo.sending.delivery import TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.sending.piece_sending import send_pieces
@@ -93,11 +94,14 @@ class RegionCoordinator(Commits):
         self.outgoing = outgoing
         self.keys = KeySync(context, outgoing, peers)
         self.decisions = HomeRegionWrites(context, self.keys)
+        self._settings = SettingChanges(context, outgoing, peers)
 
     @override
     async def commit(self, command: Record) -> Record:
         context = self._context
         if not isinstance(command, KeyCommand):
+            if changes_setting(command):
+                return await self._settings.commit(command)
             return await context.commits.commit(command)
         is_conditional = _is_conditional(command)
         if not is_conditional and not isinstance(command, DeleteObject):

@@ -55,6 +55,7 @@ from rucket.state.changes import (
     find_removal,
 )
 from rucket.state.grants.pending_lists import pending_changes
+from rucket.state.grants.request_recording import attached_requests
 from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.regions.entities import find_entity
@@ -174,7 +175,7 @@ class OutgoingBatch(NamedTuple):
         assert content is not None, "delete markers have no data"
         bucket = self.batch.buckets[sent.bucket]
         version = msgspec.structs.replace(sent, bucket=0, data=None)
-        batch = Batch(self.batch.region, (bucket,), (version,), pending=self.batch.pending)
+        batch = msgspec.structs.replace(self.batch, buckets=(bucket,), changes=(version,))
         return LargeVersion(batch, content)
 
 
@@ -251,6 +252,7 @@ class OutgoingChanges:
                 page_from_hlc=lane_page_hlc,
                 is_backup=not self._region,
             )
+            requests = attached_requests(snapshot, buckets, builder.sent)
         included: dict[int, SentChange] = {}
         unreadable = []
         for index, (sent, content) in enumerate(zip(builder.sent, builder.contents, strict=True)):
@@ -262,7 +264,9 @@ class OutgoingChanges:
             if message is not None:
                 included[index] = message
         return OutgoingBatch(
-            Batch(self._region, buckets, tuple(included.values()), pending=pending),
+            Batch(
+                self._region, buckets, tuple(included.values()), pending=pending, requests=requests
+            ),
             [builder.contents[index] for index in included],
             [builder.sources[index] for index in included],
             count,

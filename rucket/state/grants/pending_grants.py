@@ -16,10 +16,11 @@ import msgspec
 
 from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
+from rucket.model.setting_requests import Dependencies  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.notes import Note
-from rucket.state.rows import Codec, prefix_end
+from rucket.state.rows import Codec, ExtensibleCodec, prefix_end
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -36,17 +37,28 @@ class AwaitedChange(Record, frozen=True):
         region: The region that made the change. Empty until that region has reported the change.
         needs_hlc: The timestamp up to which the object changes of that region must have arrived.
         is_lost: Whether those changes will never arrive (`rucket.state.grants.lost_grants`).
+        dependencies: What the change's request names (`rucket.state.grants.dependencies`). They
+            replace `needs_hlc`. None for a change of an earlier release or of a declaration.
     """
 
     hlc: Hlc
     region: str = ""
     needs_hlc: Hlc = 0
     is_lost: bool = False
+    dependencies: Dependencies | None = None
 
     def directly_follows(self, earlier: AwaitedChange) -> bool:
         """Returns whether one region made both changes, and changed no object between them."""
+        if self.dependencies is not None or earlier.dependencies is not None:
+            return _removals(self) == _removals(earlier)
         is_same_region = bool(self.region) and self.region == earlier.region
         return is_same_region and self.needs_hlc == earlier.needs_hlc
+
+
+def _removals(change: AwaitedChange) -> dict[str, int] | None:
+    if change.dependencies is None:
+        return None
+    return {name: each.removal_hlc for name, each in change.dependencies.items()}
 
 
 class RelayedGrant(Record, frozen=True):
@@ -80,7 +92,7 @@ class PendingGrant(Record, frozen=True):
 
 
 PENDING_GRANT: Final = Codec(PendingGrant)
-PROGRESS: Final = Note("grant-order", b"", Codec(DeliveryProgress), None)
+PROGRESS: Final = Note("grant-order", b"", ExtensibleCodec(DeliveryProgress, 6), None)
 RELAYS: Final = Note("grant-relays", b"", Codec(RelayedGrant), None)
 
 

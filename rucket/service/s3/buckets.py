@@ -384,9 +384,11 @@ def _command_to_commit(
     context: ServiceContext, snapshot: Snapshot, command: PutBucketConfiguration
 ) -> PutBucketConfiguration | PutEntities | None:
     """Returns the command itself, or what replaces it if it asks for the current document."""
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is not None and is_suspended(bucket, command.configuration):
+        return command
     if not are_guarantees_in_force(snapshot, context.settings.other_regions):
         return None if _is_repeated_grant(snapshot, command) else command
-    bucket = find_bucket(snapshot, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return command
     asked = bucket, command.configuration, command.document
@@ -407,8 +409,6 @@ def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> b
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return False
     if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
-        return False
-    if is_suspended(bucket, name):
         return False
     if name == POLICY and document is None:
         # An earlier deletion may have lifted a Deny. With a new timestamp, that grant would no

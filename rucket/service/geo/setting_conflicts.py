@@ -12,18 +12,18 @@ from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
+from rucket.state.buckets.suspended_settings import suspended_settings
 from rucket.state.credentials.service_keys import SERVICE_KEY_KINDS
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.setting_conflicts import setting_conflicts
 from rucket.state.iam import kinds, user_facts
 from rucket.state.iam.lookups import find_record
-from rucket.state.regions.setting_requests import BUCKET_SETTING, VERSIONING
+from rucket.state.regions.setting_requests import BUCKET_SETTING, VERSIONING, Setting
 from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.grants.setting_conflicts import LosingRequest
-    from rucket.state.regions.setting_requests import Setting
 
 SETTINGS_LISTED_MAX: Final = 10_000
 
@@ -92,7 +92,7 @@ class SettingConflictView(msgspec.Struct, frozen=True):
         reason: With ``overwritten``, a later change has won. With ``both-apply``, requests must
             pass both the setting and this request. With ``suspended``, the setting grants and
             expires nothing, because its bucket has merged with another bucket.
-        region, changed_ms: Where and when the request was made.
+        region, changed_ms: Where and when the request was made. A suspension has no region.
         resolution: The command that stores the setting again. A bar separates alternatives.
     """
 
@@ -128,6 +128,13 @@ def list_setting_conflicts(snapshot: Snapshot, bucket: str = "") -> list[Setting
                 )
                 for each in requests
             ]
+    for name, document, hlc in suspended_settings(snapshot, bucket, SETTINGS_LISTED_MAX):
+        command = _bucket_command(Setting(BUCKET_SETTING, name, document))
+        views.append(
+            SettingConflictView(
+                "bucket", name, document, "suspended", "", physical_ms_of(hlc), command
+            )
+        )
     return views
 
 

@@ -8,6 +8,7 @@ lifecycle rules do not run. Storing the setting again gives all incarnations the
 from __future__ import annotations
 
 import json
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -21,14 +22,13 @@ from rucket.model.buckets.suspensions import (
 )
 from rucket.ports.index import Table
 from rucket.state.access.access_effects import ORDERED_DOCUMENTS, revokes_document
+from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.buckets.incarnations import live_incarnations
 from rucket.state.rows import BUCKET, find_bucket
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, BucketState
     from rucket.ports.index import Snapshot, Transaction
-
-BUCKETS_PER_PAGE: Final = 1000
 
 _SUSPENDABLE: Final = (*ORDERED_DOCUMENTS, LIFECYCLE)
 
@@ -41,20 +41,19 @@ class SuspendedSetting(NamedTuple):
     hlc: int
 
 
-def suspended_settings(snapshot: Snapshot, after: str = "") -> tuple[list[SuspendedSetting], str]:
-    """Lists the suspended settings of the next `BUCKETS_PER_PAGE` buckets, in name order.
-
-    Returns:
-        The settings, and the value of `after` for the next page, which is empty after the last.
-    """
-    rows = snapshot.scan(Table.BUCKETS, after.encode() + b"\0", None, BUCKETS_PER_PAGE)
-    buckets = (BUCKET.decode(value) for _, value in rows if SUSPENSION.encode() in value)
-    found = [
+def suspended_settings(
+    snapshot: Snapshot, bucket_name: str = "", limit: int | None = None
+) -> list[SuspendedSetting]:
+    """Lists the first suspended settings of one bucket, or of all buckets in name order."""
+    buckets = (
+        [find_bucket(snapshot, bucket_name)] if bucket_name else buckets_with(snapshot, SUSPENSION)
+    )
+    found = (
         SuspendedSetting(bucket.name, name, hlc)
-        for bucket in buckets
+        for bucket in filter(None, buckets)
         for name, hlc in suspension_of(bucket).changed.items()
-    ]
-    return found, rows[-1][0].decode() if len(rows) == BUCKETS_PER_PAGE else ""
+    )
+    return list(islice(found, limit))
 
 
 def store_restrictions(state: BucketState, transaction: Transaction) -> None:

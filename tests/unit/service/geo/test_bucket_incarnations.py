@@ -24,6 +24,7 @@ from rucket.model.errors import S3Error
 from rucket.model.messages.region_messages import Result
 from rucket.policy.requester import Identity, NamedPolicy, Requester
 from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.setting_conflicts import list_setting_conflicts
 from rucket.service.s3.buckets import delete_configuration, put_configuration
 from rucket.state import commands
 from rucket.state.access.access_effects import DOCUMENT_EFFECTS
@@ -32,7 +33,6 @@ from rucket.state.buckets.incarnations import (
     UNTRACKED_DOCUMENTS,
     live_incarnations,
 )
-from rucket.state.buckets.suspended_settings import suspended_settings
 from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
@@ -66,9 +66,8 @@ def user(*statements):
 
 
 def suspended(region):
-    return [
-        (each.bucket_name, each.document_name) for each in suspended_settings(region.site.index)[0]
-    ]
+    conflicts = list_setting_conflicts(region.site.index)
+    return [(each.name, each.setting) for each in conflicts if each.reason == "suspended"]
 
 
 async def remove_bucket(region, name="met"):

@@ -460,7 +460,8 @@ async def test_a_grant_on_a_recreated_bucket_does_not_wait_for_a_third_region(si
         await eu.links["us"].run_lane()
     await eu.links["us"].deliver()
 
-    assert us.allows("survivor")
+    assert EARLIER_ACCESS not in us.bucket().configurations
+    assert not us.allows("survivor")  # It was written to the private bucket.
 
 
 async def test_cluster_version_7_stores_earlier_states_without_their_times(sites):

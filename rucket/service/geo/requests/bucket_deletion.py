@@ -176,7 +176,7 @@ class BucketDeleter:
 
         async def exchange(peer: Peer) -> Batch | None:
             reply = await peer.ask(peer.region.read_keys, request)
-            return reply and reply.batch
+            return None if reply is None else reply.batch
 
         replies = await ask_reachable(self._context, self._peers, exchange)
         listings = []

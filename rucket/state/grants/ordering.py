@@ -185,7 +185,10 @@ def _hold_ended_disputes(
         if setting.kind == BUCKET_SETTING and setting.name not in ORDERED_DOCUMENTS:
             continue
         requests = setting_value(transaction, setting).requests
-        awaited = _awaiting(sorted(each.hlc for each in requests)[-1:])
+        awaited = tuple(
+            AwaitedChange(each.hlc, each.region, dependencies=each.content.dependencies)
+            for each in sorted(requests, key=lambda each: each.hlc)[-1:]
+        )
         for loser in losers:
             if setting.kind == BUCKET_SETTING:
                 grant = PendingGrant(awaited, setting.owner, {setting.name: loser.value})

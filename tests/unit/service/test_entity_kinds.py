@@ -12,12 +12,14 @@ from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
 from rucket.model.messages.region_messages import Batch, SentEntity
 from rucket.model.records import Record
+from rucket.model.setting_requests import SettingRequest
 from rucket.ports.index import Table
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.identity import iam
 from rucket.service.identity.iam_records import create_record
 from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.users import find_requester
+from rucket.state.access.access_effects import ENTITY_EFFECTS, AccessEffect
 from rucket.state.commands import MergeEntities, PutEntities
 from rucket.state.credentials.key_uses import KeyUse
 from rucket.state.credentials.service_keys import ServiceKeyRecord
@@ -44,6 +46,7 @@ from rucket.state.regions.entities import (
     find_entity,
     latest_or_deleted,
 )
+from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUEST, Setting
 from rucket.state.rows import Codec
 from tests.unit.fakes import ROOT, SETTINGS, FakeIndex
 from tests.unit.service.replicating_sites import Site, Sites, settle
@@ -110,6 +113,7 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (77, "access-key-use"): KeyUse("i", 7, "s3"),
     (78, "service-key-disabled-by"): True,
     (95, "group-disabled"): True,
+    (110, "setting-request"): SettingRequest(b"digest", seen={"us": 7}),
     (999, "membership"): Membership("admin"),
 }
 """A value of each kind. The numbers are on disk, so an entry must never change."""
@@ -120,6 +124,11 @@ each_kind = pytest.mark.parametrize("kind", [*KINDS.values(), NEW_KIND], ids=lam
 @pytest.fixture(autouse=True)
 def _declare_new_kind(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(KINDS, NEW_KIND.number, NEW_KIND)
+    monkeypatch.setitem(ENTITY_EFFECTS, NEW_KIND.number, AccessEffect.PERMISSION)
+
+
+def _owner(kind, name="owner"):
+    return Setting(BUCKET_SETTING, name, "policy").encode() if kind is SETTING_REQUEST else name
 
 
 def _sample(kind: EntityKind[Any]) -> Any:
@@ -132,7 +141,7 @@ async def _write_sample(site: Site, kind: EntityKind[Any]) -> EntityKey:
     user = await iam.create_iam_user(site.gateway, root, "owner", "/")
     key_id = (await iam.add_access_key(site.gateway, user)).access_key_id
     name = key_id if kind is INACTIVE_KEY else "name" * (len(kind.key_parts) - 1)
-    owner = user.canonical_id
+    owner = _owner(kind, user.canonical_id)
     if kind.key_parts[-1] == "policy_id":
         name = _BUILT_IN
     elif kind is MEMBERSHIP:
@@ -198,7 +207,7 @@ async def test_a_tombstone_is_synced_and_keeps_an_older_value_out(
 ) -> None:
     """The value arrives after its deletion."""
     eu, us = await sites.add("eu"), await sites.add("us")
-    key = kind.key("owner")
+    key = kind.key(_owner(kind))
     await eu.commit(MergeEntities, (Entity(key, None, 2),))
 
     await eu.sync_fully(us)
@@ -208,7 +217,7 @@ async def test_a_tombstone_is_synced_and_keeps_an_older_value_out(
 
 
 def _orders(kind: EntityKind[Any]) -> Iterator[tuple[Entity, ...]]:
-    key, value = kind.key("owner"), kind.codec.encode(_sample(kind))
+    key, value = kind.key(_owner(kind)), kind.codec.encode(_sample(kind))
     states = (
         Entity(key, value, 2),
         Entity(key, None, 2),
@@ -227,7 +236,7 @@ def test_the_order_of_arrival_does_not_matter(kind: EntityKind[Any]) -> None:
         for entity in states:
             kind.merge(index, entity)
         assert not any(kind.merge(index, entity) for entity in states)
-        results.add(find_entity(index, kind.key("owner")))
+        results.add(find_entity(index, kind.key(_owner(kind))))
 
     assert [entity and entity.hlc for entity in results] == [2]
 
@@ -235,7 +244,7 @@ def test_the_order_of_arrival_does_not_matter(kind: EntityKind[Any]) -> None:
 @each_kind
 def test_verify_checks_the_key_and_the_value(kind: EntityKind[Any]) -> None:
     """Both must match the declaration."""
-    entity = Entity(kind.key("owner"), kind.codec.encode(_sample(kind)), 1)
+    entity = Entity(kind.key(_owner(kind)), kind.codec.encode(_sample(kind)), 1)
     row_key = entity_row_key(entity.key)
     malformed = msgspec.structs.replace(entity, value=b"\x01\xc1")
 
@@ -254,7 +263,7 @@ async def test_nothing_is_stored_before_the_cluster_version_allows_it(
 ) -> None:
     """Nodes of the previous release may still apply the log."""
     site = await sites.add("eu", kind.since_version - 1)
-    write = kind.write("owner", _sample(kind))
+    write = kind.write(_owner(kind), _sample(kind))
 
     assert isinstance(await site.commit(PutEntities, (write,)), Rejected)
     assert isinstance(

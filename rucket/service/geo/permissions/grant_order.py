@@ -57,8 +57,8 @@ def claimed_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
     If a pending grant depends on a later position of that region, the result is that position.
     """
     progress = reported_progress(snapshot).get(region)
-    positions = progress and progress.claimed, awaited_position(snapshot, region)
-    return max(filter(None, positions), key=lambda each: each.hlc, default=None)
+    positions = None if progress is None else progress.claimed, awaited_position(snapshot, region)
+    return max((each for each in positions if each), key=lambda each: each.hlc, default=None)
 
 
 def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:

@@ -1,11 +1,13 @@
 """Random changes to users, access keys and every kind of entity, made through the services."""
 
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.service.identity import iam as iam_users
 from rucket.service.identity import service_keys, user_administration
 from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_requester
 from rucket.service.sessions.revocation import revoke_user
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
 from rucket.state.credentials.session_kinds import SESSION_KEY, SessionKey
@@ -119,4 +121,5 @@ async def _write_entity(site, chance):
         writes.append(KEY_USE.write(_SERVICE_KEY_ID, KeyUse(instance, now_ms, "s3"), "eu"))
     groups = (await Iam(context).ListGroups())["Groups"]
     writes += [GROUP_DISABLED.write(each["GroupId"], chance.random() < 0.5) for each in groups]
-    await site.commit(PutEntities, tuple(writes))
+    is_recorded = cluster_version(site.index) >= GUARANTEES_VERSION
+    await site.commit(PutEntities, tuple(writes), dependencies={} if is_recorded else None)

@@ -1,0 +1,226 @@
+"""The requests for the objects of one bucket."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+from rucket_platform.histories.regions.calls import (
+    ABSENT,
+    ACL,
+    ANONYMOUS,
+    HOLD,
+    ON,
+    PUBLIC,
+    ROOT,
+    TAGS,
+    Call,
+    Entry,
+    Kind,
+)
+from rucket_platform.histories.regions.workload.documents import (
+    WRITE_HEADER,
+    element,
+    elements,
+    plain_etag,
+    s3,
+    tagging,
+    version_id,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rucket_platform.histories.regions.calls import Requirement
+    from rucket_platform.histories.regions.workload.client import Client
+    from rucket_platform.histories.regions.workload.sites import Response
+
+_MISSING: Final = ("NoSuchKey", "NoSuchVersion", "MethodNotAllowed")
+_DENIED: Final = ("AccessDenied", "InvalidAccessKeyId")
+_CONDITION_FAILED: Final = ("PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey")
+
+
+@dataclass(frozen=True, slots=True)
+class Bucket:
+    """A bucket as one of its users addresses it.
+
+    Attributes:
+        refusals: The error codes that any request for the bucket may get.
+    """
+
+    client: Client
+    name: str
+    actor: str = ROOT
+    refusals: tuple[str, ...] = ()
+
+    def call(self, kind: Kind, action: str, region: str, item: str, *refusals: str) -> Call:
+        """Returns a call for a key or a setting of this bucket."""
+        refusals += self.refusals
+        return Call(kind, action, region, self.name, item, actor=self.actor, refusals=refusals)
+
+    async def put(
+        self,
+        region: str,
+        key: str,
+        attributes: Mapping[str, str] | None = None,
+        size_bytes: int = 0,
+    ) -> Call:
+        """Writes an object with a new value."""
+        call = self.call(Kind.WRITE, "PutObject", region, key)
+        call.attributes = attributes or {}
+        return await self._upload(call, _attribute_headers(call.attributes), size_bytes)
+
+    async def put_if(self, region: str, key: str, current: Call | None) -> Call:
+        """Writes an object if the key is absent, or still has the value that a read has found."""
+        call = self.call(Kind.WRITE, "PutObject", region, key, *_CONDITION_FAILED)
+        call.expected = ABSENT if current is None else current.found
+        headers = {"if-none-match": "*"} if current is None else {"if-match": f'"{current.etag}"'}
+        return await self._upload(call, headers, 0)
+
+    async def _upload(self, call: Call, headers: dict[str, str], size_bytes: int) -> Call:
+        call.value = headers[WRITE_HEADER] = self.client.new_value()
+        padding = random.Random(call.value).randbytes(size_bytes)
+        request = s3("PUT", self._path(call.item), f"{call.value}\n".encode() + padding, headers)
+        response = await self.client.send(call, request)
+        call.etag, call.version = plain_etag(response.headers.get("etag", "")), _version(response)
+        return call
+
+    async def copy_onto_itself(self, region: str, key: str) -> Call:
+        """Replaces the metadata of an object, and resets its attributes."""
+        call = self.call(Kind.COPY, "CopyObject", region, key, "NoSuchKey")
+        call.value = self.client.new_value()
+        headers = {
+            WRITE_HEADER: call.value,
+            "x-amz-copy-source": self._path(key),
+            "x-amz-metadata-directive": "REPLACE",
+            "x-amz-tagging-directive": "REPLACE",
+        }
+        response = await self.client.send(call, s3("PUT", self._path(key), headers=headers))
+        call.etag = plain_etag(element(response.body.decode(), "ETag"))
+        call.version = _version(response)
+        return call
+
+    async def delete(self, region: str, key: str) -> Call:
+        """Deletes an object without naming a version."""
+        call = self.call(Kind.DELETE, "DeleteObject", region, key)
+        call.version = _version(await self.client.send(call, s3("DELETE", self._path(key))))
+        return call
+
+    async def delete_many(self, region: str, keys: Sequence[str]) -> None:
+        """Deletes several objects with one request."""
+        calls = {key: self.call(Kind.DELETE, "DeleteObjects", region, key) for key in keys}
+        listed = "".join(f"<Object><Key>{key}</Key></Object>" for key in calls)
+        request = s3("POST", f"/{self.name}?delete=", f"<Delete>{listed}</Delete>")
+        first, *further = calls.values()
+        response = await self.client.send(first, request, further=further)
+        for deleted in elements(response.body.decode(), "Deleted"):
+            call = calls[element(deleted, "Key")]
+            call.status, call.code = response.status, ""
+            call.version = version_id(element(deleted, "DeleteMarkerVersionId"))
+
+    async def delete_version(
+        self, region: str, key: str, version: str, *, is_lockable: bool
+    ) -> None:
+        """Deletes a version by its ID."""
+        refusals = ("AccessDenied",) * is_lockable
+        call = self.call(Kind.DELETE_VERSION, "DeleteObject", region, key, *refusals)
+        call.version = version
+        await self.client.send(call, s3("DELETE", f"{self._path(key)}?versionId={version}"))
+
+    async def set_attribute(
+        self, region: str, key: str, attribute: str, value: str, version: str = ""
+    ) -> None:
+        """Changes the tags, the ACL or the legal hold of the newest version, or of a named one."""
+        path, suffix = self._path(key), f"&versionId={version}" * bool(version)
+        refusals = _MISSING
+        if attribute == ACL:
+            headers = {"x-amz-acl": "public-read" if value else "private"}
+            action, request = "PutObjectAcl", s3("PUT", f"{path}?acl={suffix}", headers=headers)
+        elif attribute == HOLD:
+            body = f"<LegalHold><Status>{'ON' if value else 'OFF'}</Status></LegalHold>"
+            action, request = "PutObjectLegalHold", s3("PUT", f"{path}?legal-hold={suffix}", body)
+            refusals += ("InvalidRequest",)  # The region does not know of Object Lock yet.
+        elif value:
+            body = tagging(value)
+            action, request = "PutObjectTagging", s3("PUT", f"{path}?tagging={suffix}", body)
+        else:
+            action, request = "DeleteObjectTagging", s3("DELETE", f"{path}?tagging={suffix}")
+        call = self.call(Kind.SET_ATTRIBUTE, action, region, key, *refusals)
+        call.attribute, call.value, call.version = attribute, value, version
+        await self.client.send(call, request)
+
+    async def get(self, region: str, key: str) -> Call:
+        """Reads an object."""
+        call = self.call(Kind.READ, "GetObject", region, key, "NoSuchKey")
+        _note_object(call, await self.client.send(call, s3("GET", self._path(key))))
+        return call
+
+    async def get_attribute(self, region: str, key: str, attribute: str) -> None:
+        """Reads the tags or the legal hold of an object that exists, or tries its ACL."""
+        path = self._path(key)
+        if attribute == TAGS:
+            call = self.call(Kind.READ_ATTRIBUTE, "GetObjectTagging", region, key)
+            response = await self.client.send(call, s3("GET", f"{path}?tagging="))
+            call.found = element(response.body.decode(), "Value")
+        elif attribute == HOLD:
+            call = self.call(Kind.READ_ATTRIBUTE, "HeadObject", region, key)
+            response = await self.client.send(call, s3("HEAD", path))
+            is_on = response.headers.get("x-amz-object-lock-legal-hold") == "ON"
+            call.found = ON if is_on else ABSENT
+        else:
+            call = self.call(Kind.READ_ATTRIBUTE, "GetObject", region, key, "AccessDenied")
+            call.actor = ANONYMOUS
+            await self.client.send(call, s3("GET", path))
+            call.found = PUBLIC if call.is_done else ABSENT
+        call.attribute = attribute
+
+    async def probe(
+        self, region: str, key: str, actor: str, requires: tuple[Requirement, ...] = ()
+    ) -> None:
+        """Tries whether an actor may read an object. Without a key, tries to list the bucket."""
+        action = "GetObject" if key else "ListObjects"
+        call = self.call(Kind.PROBE, action, region, key, "NoSuchKey", *_DENIED)
+        call.actor, call.requires = actor, requires
+        response = await self.client.send(call, s3("GET", self._path(key).rstrip("/")))
+        if key:
+            _note_object(call, response)
+
+    async def list_versions(self, region: str) -> Call:
+        """Lists all versions and delete markers. No story has more than one page of them."""
+        call = self.call(Kind.LIST_VERSIONS, "ListObjectVersions", region, "")
+        response = await self.client.send(call, s3("GET", f"/{self.name}?versions="))
+        call.entries = tuple(
+            Entry(
+                self.name,
+                element(entry, "Key"),
+                version_id(element(entry, "VersionId")),
+                plain_etag(element(entry, "ETag")),
+            )
+            for name in ("Version", "DeleteMarker")
+            for entry in elements(response.body.decode(), name)
+        )
+        return call
+
+    def _path(self, key: str) -> str:
+        return f"/{self.name}/{key}"
+
+
+def _attribute_headers(attributes: Mapping[str, str]) -> dict[str, str]:
+    headers = {
+        TAGS: ("x-amz-tagging", f"mark={attributes.get(TAGS)}"),
+        ACL: ("x-amz-acl", "public-read"),
+    }
+    return dict(headers[name] for name, value in attributes.items() if value)
+
+
+def _version(response: Response) -> str:
+    return version_id(response.headers.get("x-amz-version-id", ""))
+
+
+def _note_object(call: Call, response: Response) -> None:
+    if response.status == HTTPStatus.OK:
+        call.found = response.headers.get(WRITE_HEADER, "(no metadata)")
+        call.body = response.body.partition(b"\n")[0].decode(errors="replace")
+        call.etag = plain_etag(response.headers.get("etag", ""))

@@ -1,0 +1,82 @@
+"""Asks the regions whether they have caught up, and which conflicts they list."""
+
+from __future__ import annotations
+
+import json
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final
+
+from rucket_platform.histories.regions.calls import Call, Entry, Kind
+from rucket_platform.histories.regions.workload.documents import admin, plain_etag, s3
+
+if TYPE_CHECKING:
+    from rucket_platform.histories.regions.workload.client import Client
+    from rucket_platform.histories.regions.workload.sites import Sites
+
+_POLL_S: Final = 0.7
+_CONFIRMATION_S: Final = 0.2
+_TIMEOUT_S: Final = 120.0
+_CLEAN_SWEEPS: Final = 2
+"""A region that was asked first can receive more work from a region that was asked later."""
+
+
+async def settle(sites: Sites, marker_bucket: str = "") -> str:
+    """Waits until all regions have caught up. Returns what is missing if they never do.
+
+    Args:
+        marker_bucket: Receives an object in each region. After a cut, a status can be outdated,
+            but it is current once that object has been delivered.
+    """
+    for region in sites.regions if marker_bucket else ():
+        await sites.send(region, s3("PUT", f"/{marker_bucket}/{region}"), sites.root)
+    deadline_s, clean_count, backlog = sites.now_s() + _TIMEOUT_S, 0, ""
+    while sites.now_s() < deadline_s:
+        await sites.sleep(_CONFIRMATION_S if clean_count else _POLL_S)
+        for region in sites.regions:
+            if backlog := await _backlog(sites, region):
+                break
+        clean_count = 0 if backlog else clean_count + 1
+        if clean_count == _CLEAN_SWEEPS:
+            return ""
+    return backlog or "the status keeps changing"
+
+
+async def _backlog(sites: Sites, region: str) -> str:
+    response = await sites.send(region, admin("GET", "/_geo/status"), sites.root)
+    if response is None or response.status != HTTPStatus.OK:
+        return f"{region} does not report its status"
+    status = json.loads(response.body)
+    for peer in status["regions"]:
+        permissions = (peer.get("permissions") or {}).get("state", "current")
+        if peer["state"] != "following" or peer["waiting_records"] or permissions != "current":
+            return (
+                f"the stream from {region} to {peer['name']} is {peer['state']} with "
+                f"{peer['waiting_records']} waiting changes, and its permissions are {permissions}"
+            )
+    return f"{region} has pending grants" if status.get("pending_grants") else ""
+
+
+async def list_conflicts(client: Client, region: str) -> Call:
+    """Reads all pages of a region's conflicts, and records them as one call."""
+    call = Call(Kind.LIST_CONFLICTS, "ListConflicts", region)
+    response = await client.send(call, admin("GET", "/_geo/conflicts"))
+    page = json.loads(response.body) if call.is_done else {}
+    call.entries = _entries(page)
+    while page.get("next_after"):
+        request = admin("GET", f"/_geo/conflicts?after={page['next_after']}")
+        further = await client.sites.send(region, request, client.sites.root)
+        call.status, call.ended_s = further.status if further else 0, client.sites.now_s()
+        page = json.loads(further.body) if further and call.is_done else {}
+        call.entries += _entries(page)
+    return call
+
+
+def _entries(page: dict[str, Any]) -> tuple[Entry, ...]:
+    return (
+        *(
+            Entry(it["bucket"], it["key"], it["id"], plain_etag(it["etag"]))
+            for it in page.get("versions", ())
+            if it["is_hidden"]
+        ),
+        *(Entry(it["name"], it["setting"], reason=it["reason"]) for it in page.get("settings", ())),
+    )

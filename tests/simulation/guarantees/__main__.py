@@ -89,7 +89,7 @@ def main():
     if failed:
         stories = "".join(f" --story {name}" for name in options.story or ())
         _say(
-            f"Replay one with: python -m tests.simulation.guarantees --replay {min(failed)}{stories}"
+            f"Replay with: python -m tests.simulation.guarantees --replay {min(failed)}{stories}"
         )
     return 1 if failed else 0
 

@@ -65,9 +65,8 @@ def _resolution(order: Order, setting: SettingModel, listing: Call) -> list[Call
     calls = [call for call in setting.calls if call.started_s < listing.started_s]
     for index in reversed(range(len(calls))):
         call = calls[index]
-        if not all(
-            order.saw(call, it) or order.is_healthy(it) and it.is_refused for it in calls[:index]
-        ):
+        earlier = [it for it in calls[:index] if not (it.is_refused and order.is_healthy(it))]
+        if not all(order.saw(call, it) for it in earlier):
             return None
         if call.is_done and order.is_healthy(call):
             return [call] if index else []

@@ -32,7 +32,7 @@ EXISTENCE: Final = "existence"
 OFF: Final = "off"
 NARROW: Final = "narrow"
 WIDE: Final = "wide"
-"""A wide policy opens the prefixes ``ITEM/narrow`` and ``ITEM/wide``, and a narrow one the first."""
+"""A wide policy opens ``ITEM/narrow`` and ``ITEM/wide``. A narrow policy opens only the first."""
 
 
 @dataclass(slots=True)

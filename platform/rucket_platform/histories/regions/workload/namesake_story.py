@@ -86,7 +86,9 @@ class NamesakeStory(Story):
             await self._remove(bucket, region)
             if self.chance(0.4):
                 return
-        await create_bucket(bucket, region)
+        # An owner who creates a bucket twice may get status 200, which would hide the old bucket.
+        if (await bucket.list_versions(region)).is_refused:
+            await create_bucket(bucket, region)
         if self.chance(0.5):
             await self._configure(bucket, region)
         if self.chance(0.7):
@@ -140,7 +142,7 @@ class NamesakeStory(Story):
 
     @override
     async def follow_up(self, conflicts: Sequence[tuple[str, Entry]]) -> bool:
-        """Runs the lifecycle rules, and waits until they have expired an object of the last bucket."""
+        """Runs the lifecycle rules, and waits until they have reached a bucket that sorts last."""
         if not self._has_rules:
             return False
         self._has_rules = False

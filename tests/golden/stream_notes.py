@@ -37,7 +37,11 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
-from rucket.service.region_support import regions_without_iam_records
+from rucket.service.region_support import (
+    PEER_VERSION,
+    regions_without_guarantees,
+    regions_without_iam_records,
+)
 from rucket.state import job_controls
 from rucket.state.changes import EntityChange
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -46,6 +50,12 @@ from rucket.state.delivery import audit_outbox, notification_streams
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants import pending_grants
 from rucket.state.regions import restore_notes, returned_versions
+from rucket.state.regions.removals import (
+    LAST_REMOVAL,
+    LATEST_REMOVAL,
+    REMOVALS_FLOOR,
+    last_removal_hlc,
+)
 from rucket.state.rows import BUCKET, JOINED_REGION_NAME, ordered, prefix_end
 from rucket.state.rules.stream_rules import update_stream
 from tests.golden.values import HLC, ID
@@ -275,6 +285,30 @@ KINDS_OF_NOTES = (
             regions_without_iam_records(r.index, ["eu"]),
             iam_support_note(r.index, "geo/eu", 8),
         ),
+    ),
+    Kind(
+        "geo/eu",
+        "version",
+        lambda r: r.store("geo/eu", PEER_VERSION.update(9)),
+        lambda r: regions_without_guarantees(r.index, ["eu"]),
+    ),
+    Kind(
+        "removals",
+        "bucket/",
+        lambda r: r.store("removals", LAST_REMOVAL["bucket"].update(HLC)),
+        lambda r: last_removal_hlc(r.index, "bucket"),
+    ),
+    Kind(
+        "removals",
+        "latest",
+        lambda r: r.store("removals", LATEST_REMOVAL.update(HLC)),
+        lambda r: last_removal_hlc(r.index, ""),
+    ),
+    Kind(
+        "removals",
+        "floor",
+        lambda r: r.store("removals", REMOVALS_FLOOR.update(HLC)),
+        lambda r: last_removal_hlc(r.index, ""),
     ),
     Kind(
         "geo/eu",

@@ -32,6 +32,16 @@ class Requirement(StrEnum):
     SLOW_DISK = "disk write throttling (root, a loop device, cgroups with blkio or io)"
     FAKE_CLOCK = "libfaketime (Debian: faketime)"
     VERSIONS = "a server that supports versioning"
+    POSTGRES = "PostgreSQL (Debian: postgresql)"
+
+
+class RegionMode(StrEnum):
+    """The form of a region that the harness starts."""
+
+    SERVER = "server"
+    CLUSTER = "cluster"
+    DATABASE = "database"
+    """A cluster whose metadata is in PostgreSQL."""
 
 
 class Fault(Protocol):
@@ -200,6 +210,8 @@ class Scenario:
             and this machine's capabilities.
         rebalance: Set if the scenario changes the cluster and watches the redundancy of
             objects.
+        regions: Set if the scenario checks the guarantees between these regions. The workload of
+            that checker then replaces `faults`, `load` and `hypothesis`.
     """
 
     name: str
@@ -215,6 +227,7 @@ class Scenario:
         Callable[[Scenario, int, int, Callable[[Requirement], bool]], Scenario] | None
     ) = None
     rebalance: Rebalance | None = None
+    regions: tuple[RegionMode, ...] = ()
 
     @property
     def targets_stack(self) -> bool:

@@ -25,7 +25,15 @@ from chaos.faults.server_faults import (
     RestoreSnapshot,
     Unreachable,
 )
-from chaos.scenario import Hypothesis, Load, PlannedFault, Rebalance, Requirement, Scenario
+from chaos.scenario import (
+    Hypothesis,
+    Load,
+    PlannedFault,
+    Rebalance,
+    RegionMode,
+    Requirement,
+    Scenario,
+)
 from chaos.system.group import MemberSelector, NodeRole
 from rucket_platform.faults.hosts import HostFault
 from rucket_platform.faults.pods import PodFault
@@ -741,6 +749,27 @@ _PODS = (
     ),
 )
 
+_GUARANTEES = tuple(
+    Scenario(
+        name,
+        f"{regions} are 100 ms apart. Clients switch regions between their requests for objects, "
+        "buckets and identities, with and without partitions. The guarantees between regions hold.",
+        (),
+        duration_s=150,
+        needs=_NEEDS_REGIONS | ({Requirement.POSTGRES} if RegionMode.DATABASE in modes else set()),
+        regions=modes,
+    )
+    for name, regions, modes in (
+        ("guarantees-servers", "Three servers", (RegionMode.SERVER,) * 3),
+        ("guarantees-cluster", "A cluster and a server", (RegionMode.CLUSTER, RegionMode.SERVER)),
+        (
+            "guarantees-postgres",
+            "A cluster with PostgreSQL and a server",
+            (RegionMode.DATABASE, RegionMode.SERVER),
+        ),
+    )
+)
+
 SCENARIOS: tuple[Scenario, ...] = (
     *_NETWORK,
     *_PROCESSES,
@@ -749,6 +778,7 @@ SCENARIOS: tuple[Scenario, ...] = (
     *_CLUSTER,
     *_REBALANCING,
     *_DEPLOYMENT,
+    *_GUARANTEES,
     *_HOSTS,
     *_PODS,
 )

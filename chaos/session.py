@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from chaos.distant_execution import run_distant_scenario
 from chaos.errors import ChaosError
 from chaos.execution import RunResult, run_scenario
 from chaos.faults.host_faults import check_node_name
@@ -73,7 +74,9 @@ class Session:
         if target and options.stack and any(scenario.targets_stack for scenario in chosen):
             self._find_nodes(chosen, target.authority)
         self._toxiproxy: Path | None = None
-        if not all(one.targets_stack or one.rebalance or self._unmet(one) for one in chosen):
+        if not all(
+            one.targets_stack or one.rebalance or one.regions or self._unmet(one) for one in chosen
+        ):
             self._toxiproxy = ensure_toxiproxy(progress)
 
     def _find_nodes(self, chosen: Sequence[Scenario], authority: str | None) -> None:
@@ -108,6 +111,9 @@ class Session:
             for line in (f"{scenario.name}: fault plan for seed {seed}", *plan_lines(scenario)):
                 self._progress.log(line)
         duration = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
+        if scenario.regions:
+            with self._progress.step(scenario.name, typical_duration=duration):
+                return run_distant_scenario(scenario, seed)
         self._may_be_damaged = scenario.targets_stack
         try:
             with (

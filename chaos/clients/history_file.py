@@ -6,7 +6,7 @@ import gzip
 import io
 import json
 import math
-from dataclasses import fields
+from dataclasses import asdict, fields
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from chaos.clients.workload import ClientRecords
     from chaos.scenario import Event
+    from rucket_platform.histories.regions.calls import RegionHistory
+    from rucket_platform.histories.regions.schedule import Schedule
 
 
 def history_file(records: ClientRecords, events: Sequence[Event]) -> bytes:
@@ -44,6 +46,16 @@ def history_file(records: ClientRecords, events: Sequence[Event]) -> bytes:
         }
         print(json.dumps(final), file=file)
     return buffer.getvalue()
+
+
+def region_history_file(history: RegionHistory, schedule: Schedule) -> bytes:
+    """Return the requests and the faults of a run on distant regions, in the same format."""
+    lines = [
+        *({"type": "cut", **asdict(cut)} for cut in schedule.cuts),
+        *({"type": "settled", "at_s": at_s} for at_s in schedule.settled_s),
+        *({"type": "call", **asdict(call), "kind": call.kind.name} for call in history.calls),
+    ]
+    return gzip.compress("".join(f"{json.dumps(it, default=_plain)}\n" for it in lines).encode())
 
 
 def _plain(value: object) -> object:

@@ -15,6 +15,8 @@ from chaos.errors import ChaosError
 from chaos.scenario import Requirement
 from chaos.system.route import fault_proxy
 from chaos.system.stage import Environment, Stage
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.servers.postgres import find_postgres
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import TargetError, WaitTimeout
 from rucket_platform.faults.disks import can_mount, small_disk
@@ -143,8 +145,17 @@ def is_supported(need: Requirement) -> bool:
         Requirement.DEVICE_DISK: can_use_loop_disk,
         Requirement.SLOW_DISK: can_throttle,
         Requirement.FAKE_CLOCK: lambda: _fake_time_library() is not None,
+        Requirement.POSTGRES: _has_postgres,
     }
     return probes[need]()
+
+
+def _has_postgres() -> bool:
+    try:
+        find_postgres()
+    except EndpointError:
+        return False
+    return True
 
 
 @contextmanager

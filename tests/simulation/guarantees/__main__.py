@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import gc
 import logging
 import sys
 import time
@@ -12,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from rucket_platform.histories.regions.workload.plan import STORIES, Plan
-from tests.simulation.guarantees.run import run_seed
+from tests.simulation.guarantees.run import run_seed, run_seeds
 from tests.simulation.seeds import parse_seeds
 
 _SEEDS_SHOWN = 20
@@ -68,18 +67,13 @@ def main():
     options = _parse_options()
     if options.replay is not None:
         return _replay(options)
-    logging.disable()
     failures = defaultdict(list)
-    for seed in options.seeds:
-        gc.freeze()  # Each run ends with a collection, which need not scan the modules.
-        result = run_seed(seed, _plan(options, seed))
+    for seed, result in run_seeds(options.seeds, partial(_plan, options)):
         first_of_kind = dict(reversed(result.problems()))
         for kind in first_of_kind:
             failures[kind].append(seed)
         if not options.quiet:
             _say(result.description, *first_of_kind.values(), sep="\n  ")
-        del result
-        gc.collect()
     failed = {seed for seeds in failures.values() for seed in seeds}
     _say(
         f"{len(failed)} of {len(options.seeds)} seeds failed, {time.process_time():.0f} CPU seconds"
@@ -88,9 +82,7 @@ def main():
         _say(f"{len(seeds):>4} {kind}\n     seeds {' '.join(map(str, seeds[:_SEEDS_SHOWN]))}")
     if failed:
         stories = "".join(f" --story {name}" for name in options.story or ())
-        _say(
-            f"Replay with: python -m tests.simulation.guarantees --replay {min(failed)}{stories}"
-        )
+        _say(f"Replay with: python -m tests.simulation.guarantees --replay {min(failed)}{stories}")
     return 1 if failed else 0
 
 

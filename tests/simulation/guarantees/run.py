@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import logging
 import traceback
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -9,6 +11,7 @@ import pytest
 
 from rucket_platform.histories.regions.checks.checker import find_breaches
 from rucket_platform.histories.regions.workload.plan import Plan
+from rucket_platform.histories.regions.workload.replication import await_guarantees
 from rucket_platform.histories.regions.workload.run import Workload
 from tests.simulation.guarantees.sites import Layout, SimulatedSites
 from tests.simulator.errors import SimulationError
@@ -71,6 +74,8 @@ def run_seed(seed, plan=None, layout=None, on_start=lambda _scheduler: None):
 
     async def live():
         await sites.wait_until_ready()
+        problem = await await_guarantees(sites)
+        assert not problem, problem
         await workload.run()
 
     try:
@@ -90,3 +95,12 @@ def run_seed(seed, plan=None, layout=None, on_start=lambda _scheduler: None):
     )
     breaches = [] if error else find_breaches(workload.history, workload.schedule)
     return Result(description, workload.history, workload.schedule, breaches, error)
+
+
+def run_seeds(seeds, plan_of=Plan.of):
+    """Yields each seed with its result, without the servers' logs."""
+    logging.disable()
+    for seed in seeds:
+        gc.collect()
+        gc.freeze()  # Each run ends with a collection, which need not scan the modules.
+        yield seed, run_seed(seed, plan_of(seed))

@@ -13,7 +13,9 @@ def test_names_are_unique_and_there_are_at_least_twelve() -> None:
     assert len(set(names)) == len(names) >= 12
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
+@pytest.mark.parametrize(
+    "scenario", [each for each in SCENARIOS if not each.regions], ids=lambda each: each.name
+)
 def test_faults_lie_between_two_calm_times(scenario: Scenario) -> None:
     """Before them there is something to lose, after them something to recover to."""
     if scenario.generate_faults is not None:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _POLL_S: Final = 0.7
 _CONFIRMATION_S: Final = 0.2
 _TIMEOUT_S: Final = 120.0
+_IN_FORCE: Final = {"in_force": True}
 _CLEAN_SWEEPS: Final = 2
 """A region that was asked first can receive more work from a region that was asked later."""
 
@@ -41,11 +42,32 @@ async def settle(sites: Sites, marker_bucket: str = "") -> str:
     return backlog or "the status keeps changing"
 
 
-async def _backlog(sites: Sites, region: str) -> str:
+async def await_guarantees(sites: Sites) -> str:
+    """Waits until new regions report that their guarantees are in force.
+
+    Returns what is missing if they never do. A release without that report is taken as it is.
+    """
+    deadline_s = sites.now_s() + _TIMEOUT_S
+    for region in sites.regions:
+        while not (report := (await _status(sites, region)).get("guarantees", _IN_FORCE))[
+            "in_force"
+        ]:
+            if sites.now_s() > deadline_s:
+                return f"the guarantees are not in force in {region}: {report['reason']}"
+            await sites.sleep(_CONFIRMATION_S)
+    return ""
+
+
+async def _status(sites: Sites, region: str) -> dict[str, Any]:
     response = await sites.send(region, admin("GET", "/_geo/status"), sites.root)
     if response is None or response.status != HTTPStatus.OK:
+        return {}
+    return dict(json.loads(response.body))
+
+
+async def _backlog(sites: Sites, region: str) -> str:
+    if not (status := await _status(sites, region)):
         return f"{region} does not report its status"
-    status = json.loads(response.body)
     for peer in status["regions"]:
         permissions = (peer.get("permissions") or {}).get("state", "current")
         if peer["state"] != "following" or peer["waiting_records"] or permissions != "current":

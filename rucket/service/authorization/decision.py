@@ -22,7 +22,7 @@ the same for trust policies and for actions that have no resource-based policy.
 
 While a grant from another region is pending, a request must also pass the permissions that the
 grant replaced (`rucket.state.grants.ordering`). A bucket that has met another bucket with the same
-name restricts requests too (`rucket.state.buckets.suspended_settings`).
+name restricts requests too (`rucket.state.access.suspended_settings`).
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".

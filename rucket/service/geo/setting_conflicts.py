@@ -12,7 +12,7 @@ from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
-from rucket.state.buckets.suspended_settings import suspended_settings
+from rucket.state.access.suspended_settings import suspended_settings
 from rucket.state.credentials.service_keys import SERVICE_KEY_KINDS
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.setting_conflicts import setting_conflicts

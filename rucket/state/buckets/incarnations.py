@@ -8,7 +8,7 @@ written. Each creation is therefore kept as an *incarnation* with its own settin
 - Deleting a bucket ends its incarnations. An incarnation is *live* again if a region has objects
   that may belong to it. Ended incarnations are kept, so that a deleted setting stays deleted.
 
-`rucket.state.buckets.suspended_settings` restricts a bucket whose live incarnations disagree.
+`rucket.state.access.suspended_settings` restricts a bucket whose live incarnations disagree.
 
 Most buckets were created once and never deleted. Their single incarnation is *implicit*: it is
 neither stored nor sent, because it follows from the bucket's state.

@@ -48,7 +48,7 @@ from rucket.state.access.access_effects import (
     may_grant,
     only_replaces_key,
 )
-from rucket.state.buckets.suspended_settings import lifted_restrictions
+from rucket.state.access.suspended_settings import lifted_restrictions
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,

@@ -37,6 +37,7 @@ from rucket.state.access.recreated_buckets import (
     record_creations,
     without_outdated,
 )
+from rucket.state.access.suspended_settings import store_restrictions
 from rucket.state.buckets.import_access import sync_import_flag
 from rucket.state.buckets.incarnations import (
     incarnations_of,
@@ -63,7 +64,6 @@ from rucket.state.buckets.last_access_settings import (
     settings_in,
 )
 from rucket.state.buckets.quota_counters import sync_quota_counters
-from rucket.state.buckets.suspended_settings import store_restrictions
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.entities import supports_entities
 from rucket.state.regions.registers import (

@@ -23,9 +23,12 @@ from rucket.model.buckets.suspensions import active_lifecycle, is_suspended
 from rucket.model.errors import S3Error
 from rucket.model.messages.region_messages import Result
 from rucket.policy.requester import Identity, NamedPolicy, Requester
+from rucket.service.declarations.buckets import review_bucket
+from rucket.service.declarations.plan import DeclaredBucket
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.setting_conflicts import list_setting_conflicts
 from rucket.service.s3.buckets import delete_configuration, put_configuration
+from rucket.service.s3.lifecycle_rules import expiration_of
 from rucket.state import commands
 from rucket.state.access.access_effects import DOCUMENT_EFFECTS
 from rucket.state.buckets.incarnations import (
@@ -36,6 +39,7 @@ from rucket.state.buckets.incarnations import (
 from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
+from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.jobs.regions.restrictions.lanes import OWNER, acl, connected, deliver_all, public
 from tests.unit.service.geo.merge_laws import capture, merge, single_changes
@@ -258,6 +262,34 @@ async def test_lifecycle_rules_do_not_reach_the_other_buckets_objects(sites, his
     await put_configuration(eu.site.gateway, eu.bucket("met"), LIFECYCLE, b"rules")
     await deliver_all(*regions)
     assert [active_lifecycle(each.bucket("met")) for each in regions] == [b"rules"] * 3
+
+
+async def test_a_suspension_cancels_an_expiration_that_was_already_decided(sites):
+    eu, us, _ = await private_and_public(sites, "created")
+    await us.configure(LIFECYCLE, b"rules", "met")
+    await by_stream(us, eu)
+    await by_stream(eu, us)
+    bucket = us.bucket("met")
+    unsuspended = structs.replace(bucket, configurations={LIFECYCLE: b"rules"})
+
+    assert rules_digest(bucket) != rules_digest(unsuspended)
+    assert expiration_of(bucket, "private", us.version("secret")) is None
+
+
+async def test_a_declaration_does_not_end_a_suspension(sites):
+    regions = eu, us = await connected(sites, "eu", "us")
+    await eu.create("met")
+    await eu.configure(POLICY, PUBLIC, "met")
+    await deliver_all(*regions)
+    await eu.put("page", "met")
+    await remove_bucket(us)
+    await us.create("met")
+    await deliver_all(*regions)
+
+    review = review_bucket(eu.site.gateway, ROOT, DeclaredBucket("met", documents={POLICY: PUBLIC}))
+
+    assert review.steps == []
+    assert "suspended" in review.differences[0]
 
 
 async def test_identical_buckets_suspend_nothing(sites):

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
@@ -160,7 +162,7 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     observer, local_region = job_ports.observers.regions(), settings.server.region
     comparison_metrics = ComparisonMetrics()
     # New clients have their own connections and their own share of `geo.max_bytes_per_s`.
-    lane_clients = resources.connect_regions()
+    lane_clients, removal_clients = resources.connect_regions(), resources.connect_regions()
     streams = []
     for name, client in clients.items():
         from rucket.jobs.regions.comparison import RegionComparison
@@ -171,7 +173,8 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
 
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
-        tasks = resources.create_tasks(REQUEST_COUNT_MAX + _SPARE_THREAD_COUNT, is_traced=True)
+        thread_count = REQUEST_COUNT_MAX + _SPARE_THREAD_COUNT
+        tasks = resources.create_tasks(thread_count, is_traced=True)
         sealing_key, lock = context.settings.sealing_key, SystemThreads().lock()
         outgoing = OutgoingChanges(
             local_region, indexes[0], context.blobs, context.encryption, sealing_key, lock
@@ -180,6 +183,15 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer, limit)
         lane = RestrictionLane(_lane_ports(job_ports, lane_clients[name], observer))
         stream = RegionStream(ports, lane.wait_until_ahead)
+        lane.removals = stream.removals_ahead(
+            msgspec.structs.replace(
+                ports,
+                tasks=resources.create_tasks(thread_count),
+                index=resources.open_index(),
+                log=resources.open_log(),
+                other=removal_clients[name],
+            )
+        )
         lane.stream_progress = stream.progress
         backlog = BacklogWatch(context, tasks, stream, logs[1])
         comparison = RegionComparison(

@@ -10,6 +10,8 @@ behind if the data that replaces it has not arrived. The replacement can be:
 A round reads the log from the stalled position twice: first for the undelivered contents, and then
 for the deletions. It follows the log until a new round retries the deletions that stayed behind.
 If a full sync has not sent its tombstones yet, the round sends the stored tombstones first.
+
+`rucket.jobs.regions.removals` follows the same rules, but sends the replacements ahead too.
 """
 
 from __future__ import annotations
@@ -85,11 +87,17 @@ class _UndeliveredContents:
         self._salt = salt
         self._bits = bytearray(_FILTER_SIZE_BYTES)
         self._kept: set[_Content] = set()
+        self.is_empty = True
 
     def add(self, key: str, metadata: ObjectMetadata) -> None:
+        self.is_empty = False
         for name in ("", _file_name(key)):
             for index, mask in self._probes(metadata, name):
                 self._bits[index] |= mask
+
+    def may_have_copy(self, metadata: ObjectMetadata) -> bool:
+        """Returns whether an undelivered object may have the same content."""
+        return self._contains(metadata, "")
 
     def must_keep(self, key: str, metadata: ObjectMetadata) -> bool:
         """Returns whether the peer's version may be the source of an undelivered copy.
@@ -98,7 +106,7 @@ class _UndeliveredContents:
         file name matches a copy. Repetitive data could otherwise prevent every deletion.
         """
         content = metadata.size_bytes, metadata.etag
-        if not self._contains(metadata, ""):
+        if not self.may_have_copy(metadata):
             return False
         if content in self._kept:
             return self._contains(metadata, _file_name(key))
@@ -121,21 +129,41 @@ def _file_name(key: str) -> str:
     return "/" + key.rpartition("/")[2]
 
 
-class _Round:
+class Backlog:
+    """The part of the log that a stream has not delivered.
+
+    Attributes:
+        start: The stream's position.
+        scanned: The position up to which `contents` is complete.
+        sent: The position up to which deletions have been sent or left behind.
+        has_left_some: Whether any deletion has stayed behind.
+    """
+
+    def __init__(self, position: StreamPosition, salt: bytes) -> None:
+        self.start = self.scanned = self.sent = position
+        self.contents = _UndeliveredContents(salt)
+        self.has_left_some = False
+
+    def skip_to(self, position: StreamPosition) -> None:
+        """Records that the stream has advanced."""
+        self.start = position
+        if self.scanned.sequence_number < position.sequence_number:
+            self.scanned = position
+        if self.sent.sequence_number < position.sequence_number:
+            self.sent = position
+
+
+class _Round(Backlog):
     """The progress of a round.
 
     Attributes:
-        scanned: The position up to which `contents` is complete.
-        sent: The position up to which deletions have been sent or left behind.
         tombstones_from: The row key at which the scan of the tombstones continues, if any.
     """
 
     def __init__(self, position: StreamPosition, salt: bytes, now_s: float) -> None:
-        self.scanned = self.sent = position
-        self.contents = _UndeliveredContents(salt)
+        super().__init__(position, salt)
         self.started_s = now_s
         self.repeat_at_s = math.inf
-        self.has_left_some = False
         self.tombstones_from: bytes | None = None
 
 
@@ -183,6 +211,61 @@ class DeletionsAhead:
             if now_s() - started_s >= _WORK_S_MAX:
                 return
 
+    def backlog_at(self, position: StreamPosition) -> Backlog:
+        """Returns the state that `find_copies` keeps between its calls."""
+        return Backlog(position, self._ports.gateway.random.token_bytes(hashlib.blake2b.SALT_SIZE))
+
+    async def find_copies(
+        self, backlog: Backlog, found: ChangedRows, changes: Sequence[Change]
+    ) -> tuple[list[Change], set[Change]]:
+        """Finds the undelivered versions that must precede the deletions in a page of the log.
+
+        Moves and renames are left to `rucket.service.geo.moves.move_order`.
+
+        Returns:
+            The versions, and the deletions among `changes` that must wait for them.
+        """
+        run_blocking = self._ports.tasks.run_blocking
+        expired = await run_blocking(self._expired_keys, found)
+        deletions = await run_blocking(self._find_deletions, backlog, changes, expired)
+        copies: list[Change] = [
+            VersionChange(each.change.bucket_id, each.change.bucket_name, each.change.key, newer)
+            for each in deletions
+            if (newer := each.newer) is not None and each.target not in (None, NULL_VERSION)
+        ]
+        by_bucket: defaultdict[str, list[_Deletion]] = defaultdict(list)
+        for each in deletions:
+            if not each.is_expiration:
+                by_bucket[each.change.bucket_name].append(each)
+        while by_bucket and not await run_blocking(self._scan_contents, backlog):
+            pass
+        replaced: set[Change] = set()
+        wanted: defaultdict[_Content, set[str]] = defaultdict(set)
+        for name, listed in () if backlog.contents.is_empty else by_bucket.items():
+            for start in range(0, len(listed), OBJECTS_PER_REQUEST_MAX):
+                page = listed[start : start + OBJECTS_PER_REQUEST_MAX]
+                refs = [ObjectRef(each.change.key, each.target) for each in page]
+                stored, _ = await self._read_peer(name, list(dict.fromkeys(refs)))
+                for each, ref in zip(page, refs, strict=True):
+                    target = stored.get(ref)
+                    if target and backlog.contents.may_have_copy(target):
+                        replaced.add(each.change)
+                        wanted[target.size_bytes, target.etag].add(_file_name(ref.key))
+        position, end = backlog.start, backlog.scanned
+        seen: set[_Content] = set()
+        while wanted and position.sequence_number < end.sequence_number:
+            page_of_log, versions = await run_blocking(self._read_versions, position)
+            for change, metadata in versions:
+                # Like `must_keep`, this does not let repetitive data delay every deletion.
+                content = metadata.size_bytes, metadata.etag
+                if content in wanted and (
+                    content not in seen or _file_name(change.key) in wanted[content]
+                ):
+                    seen.add(content)
+                    copies.append(change)
+            position = page_of_log.position
+        return copies, replaced
+
     async def _send_tombstones(self, current: _Round, start: bytes) -> None:
         """Sends a page of the deletions that may no longer be in the log."""
         rows = await self._ports.tasks.run_blocking(
@@ -207,20 +290,29 @@ class DeletionsAhead:
     def _read(self, position: StreamPosition) -> ChangedRows:
         return read_changes(self._ports.index, self._ports.log, position, _READ_SIZE_BYTES_MAX)
 
-    def _scan_contents(self, current: _Round) -> bool:
-        """Adds a page of the log to the round's contents. Returns whether the log ends there."""
-        found = self._read(current.scanned)
+    def _read_versions(
+        self, position: StreamPosition
+    ) -> tuple[ChangedRows, list[tuple[VersionChange, ObjectMetadata]]]:
+        """Returns a page of the log, and its new versions that have data and still exist."""
+        found, versions = self._read(position), []
         with self._ports.index.snapshot() as snapshot:
             for change in read_ahead(snapshot, found.changes, _find_new_version):
                 if isinstance(change, VersionChange) and not change.changed_hlc:
                     row = find_version(snapshot, change.bucket_id, change.key, change.version)
                     if row is not None and not row[0].is_delete_marker:
-                        current.contents.add(change.key, row[0])
+                        versions.append((change, row[0]))
+        return found, versions
+
+    def _scan_contents(self, current: Backlog) -> bool:
+        """Adds a page of the log to the round's contents. Returns whether the log ends there."""
+        found, versions = self._read_versions(current.scanned)
+        for change, metadata in versions:
+            current.contents.add(change.key, metadata)
         current.scanned = found.position
         return found.position.sequence_number == found.applied
 
     def _find_deletions(
-        self, current: _Round, changes: Sequence[Change], expired: set[tuple[int, str]]
+        self, current: Backlog, changes: Sequence[Change], expired: set[tuple[int, str]]
     ) -> list[_Deletion]:
         """Returns the deletions in a page, except for the sources of moves. This call blocks."""
         targets: dict[RemovalChange | VersionChange, VersionName | None] = {}

@@ -10,6 +10,7 @@ from rucket.jobs.regions.window import LinkWindow
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.service.geo.compatibility.grants import without_later_grants
+from rucket.service.geo.sending.superseded import SupersededChanges
 from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 _PAUSED_AFTER_S: Final = 1.0
 _PAUSE_POLL_S: Final = 0.2
+_YIELD_S_MAX: Final = 10.0
+_YIELD_POLL_S: Final = 0.05
 
 
 class AbandonedError(Exception):
@@ -41,6 +44,8 @@ class Link:
         delivered_hlc: The timestamp up to which the stream has delivered the log.
         suspects: The changes of the last failed request that have made no progress since.
         has_failed_in_scan: Whether those changes belong to a full sync or to the retries.
+        superseded: The changes that were skipped because their versions had ended.
+        must_yield: Returns whether removals need the bandwidth (`rucket.jobs.regions.removals`).
     """
 
     def __init__(
@@ -58,6 +63,8 @@ class Link:
         self.delivered_hlc = 0
         self.suspects: set[Change] = set()
         self.has_failed_in_scan = False
+        self.superseded = SupersededChanges()
+        self.must_yield: Callable[[], bool] = lambda: False
         self._error: Exception | None = None
         self._news: Promise[None] | None = None
         self._paused_at_s = math.inf
@@ -92,7 +99,11 @@ class Link:
         Raises:
             AbandonedError: The request is no longer needed.
         """
-        while not is_abandoned() and self.ports.gateway.clock.monotonic_s() > self._paused_at_s:
+        now_s = self.ports.gateway.clock.monotonic_s
+        yields_until_s = now_s() + _YIELD_S_MAX
+        while self.must_yield() and not is_abandoned() and now_s() < yields_until_s:
+            await self.ports.tasks.sleep(_YIELD_POLL_S)
+        while not is_abandoned() and now_s() > self._paused_at_s:
             await self.ports.tasks.sleep(_PAUSE_POLL_S)
         if not is_abandoned():
             reservation = await self.window.reserve(traffic, size_bytes)

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.regions.link import Link
     from rucket.jobs.regions.window import Reservation
+    from rucket.model.messages.region_messages import Batch
     from rucket.ports.tasks import Task
     from rucket.service.geo.progress.pending import PendingVersion
     from rucket.service.geo.sending.outgoing import LargeVersion, OutgoingBatch
@@ -39,6 +40,9 @@ class WindowedPieces(PieceSender):
     Args:
         change: Identifies a single version.
         on_progress: Called whenever the other region has stored a piece.
+
+    Attributes:
+        delivered: The message of the version, once the other region has confirmed it.
     """
 
     def __init__(
@@ -54,6 +58,7 @@ class WindowedPieces(PieceSender):
         self._change = change
         self._is_abandoned = is_abandoned
         self._on_progress = on_progress
+        self.delivered: Batch | None = None
 
     async def transfer(self) -> PendingVersion | None:
         """Sends the version unless it has been deleted. Returns the version if it is unreadable.
@@ -73,12 +78,15 @@ class WindowedPieces(PieceSender):
         except (CorruptionError, DeviceError, EncryptionKeyError) as error:
             return version.as_pending(str(error))
         except FileNotFoundError:
-            pass  # The version was replaced or deleted, and that change will be sent later.
+            return None  # The version was replaced or deleted, and that change will be sent later.
         except RegionRejectedError:
             # Another sender, such as a write to a Global bucket, may have finished it first.
             offer = (await self._read_row()).batch
             if not MERGED.issuperset((await self.request(ports.other.send_changes, offer)).results):
                 raise
+            if not offer.changes:
+                return None
+        self.delivered = version.batch
         return None
 
     async def _read_row(self) -> OutgoingBatch:

@@ -31,11 +31,13 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.messages.region_messages import Result, SentAccessKey, SentEntity, SentUser
 from rucket.service.geo.sending import outgoing
+from rucket.service.geo.sending.delivery import MERGED
 from rucket.service.geo.sending.send_order import Entry, SendOrder, plan
 from rucket.state.changes import VersionChange
+from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 
     from rucket.jobs.regions.link import Link
     from rucket.model.messages.region_messages import BatchResponse
@@ -147,6 +149,7 @@ class ChangeQueue(Generic[M]):
         *,
         may_repeat: bool = False,
         is_announced: bool = False,
+        independent: Collection[Change] = (),
     ) -> None:
         """Queues changes.
 
@@ -154,18 +157,29 @@ class ChangeQueue(Generic[M]):
             mark: The progress from which the changes are found again after a failure.
             may_repeat: Whether an earlier attempt may have delivered the changes.
             is_announced: Whether the restrictions among the changes are already in effect there.
+            independent: The deletions that need not wait for the versions of other keys.
         """
         if not changes:
             return
         ports = self._ports
         found = await ports.tasks.run_blocking(ports.index.read, partial(plan, changes=changes))
-        if self._link.suspects:
-            self._link.suspects -= set(changes).difference(each.change for each in found)
+        if len(found) < len(changes):
+            omitted = set(changes).difference(each.change for each in found)
+            self._link.suspects -= omitted
+            self._supersede(each for each in changes if each in omitted)
         for planned in found:
             is_offered = may_repeat and planned.size_bytes >= _OFFER_SIZE_BYTES_MIN
             sends_data = not (self._is_scan or is_offered)
-            self._order.add(Entry(planned, mark, sends_data, is_announced))
+            is_independent = bool(independent) and planned.change in independent
+            self._order.add(Entry(planned, mark, sends_data, is_announced, is_independent))
         self._release()
+
+    def _supersede(self, changes: Iterable[Change]) -> None:
+        """Records changes that are skipped because their versions no longer exist."""
+        _, applied_hlc = self._ports.gateway.index.read(applied_position)
+        for change in changes:
+            if isinstance(change, VersionChange):
+                self._link.superseded.add(change, applied_hlc)
 
     # --- Starting requests
 
@@ -269,8 +283,17 @@ class ChangeQueue(Generic[M]):
             return False
         for unreadable in sent.unreadable:
             self._skip(unreadable.version)
+        if len(sources := set(sent.sources)) < len(items):
+            unread = {(each.version.bucket_name, each.version.key) for each in sent.unreadable}
+            self._supersede(
+                item.change
+                for source, item in enumerate(items)
+                if source not in sources and unread.isdisjoint(item.entry.planned.keys)
+            )
         for index, result in enumerate(results):
-            if result is Result.CLASHES:
+            if result in MERGED:
+                self._link.superseded.confirm(sent.batch, sent.batch.changes[index])
+            elif result is Result.CLASHES:
                 self._skip(sent.as_pending(index, _CLASHES))
             elif result is Result.NEEDS_REPLACEMENT:
                 self._skip(sent.as_premature(index))
@@ -356,6 +379,10 @@ class ChangeQueue(Generic[M]):
             return
         if unreadable is not None:
             self._skip(unreadable)
+        elif pieces.delivered is None:
+            self._supersede([item.change])
+        else:
+            self._link.superseded.confirm(pieces.delivered, pieces.delivered.changes[0])
         self._large_count -= 1
         self._large_bytes -= item.size_bytes
         self._close(item.entry)

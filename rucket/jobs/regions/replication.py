@@ -31,6 +31,7 @@ from rucket.jobs.regions.deletions import DeletionsAhead
 from rucket.jobs.regions.handshakes import Handshakes
 from rucket.jobs.regions.link import Link
 from rucket.jobs.regions.ports import StreamPorts
+from rucket.jobs.regions.removals import RemovalsAhead
 from rucket.jobs.regions.retries import Retries
 from rucket.jobs.regions.status import Phase, StreamStatus
 from rucket.jobs.regions.withholding import Withholding
@@ -42,6 +43,7 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.jobs.holds import Hold, HoldReason
@@ -136,19 +138,24 @@ class RegionStream:
         """The other region's bucket replication progress (`RegionHandshake`)."""
         return self._handshakes.replicated
 
-    def progress(self) -> DeliveryProgress | None:
-        """Returns what has been delivered by bucket, or None if the stored position must do."""
-        connection = self._connection
-        if (
-            connection.position is None
-            or connection.full_sync is not None
-            or self._retries.has_unrecorded
-        ):
-            return None
-        marks = connection.queue.bucket_marks()
-        return DeliveryProgress(
-            connection.position.hlc, {name: marks[name].hlc + 1 for name in marks}
-        )
+    def progress(self) -> DeliveryProgress:
+        """Returns what has been delivered by bucket. The stored position may be further ahead."""
+        connection, superseded = self._connection, self._link.superseded
+        progress = DeliveryProgress(0)
+        if connection.position is not None:
+            marks = connection.queue.bucket_marks()
+            unfinished = {name: marks[name].hlc + 1 for name in marks}
+            progress = DeliveryProgress(connection.position.hlc, unfinished)
+            superseded.forget_until(progress)
+        if connection.full_sync is not None or self._retries.has_unrecorded:
+            progress = DeliveryProgress(0)
+        # A region of an earlier release would not receive the successors ahead of a backlog.
+        is_supported = self._handshakes.peer_version >= GUARANTEES_VERSION
+        return superseded.limit(progress) if is_supported else progress
+
+    def removals_ahead(self, ports: StreamPorts) -> RemovalsAhead:
+        """Returns the sender that lets removals overtake this stream, on other ports."""
+        return RemovalsAhead(ports, self._link)
 
     def job(self) -> Job:
         """Returns the replication job.

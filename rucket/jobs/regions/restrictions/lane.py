@@ -18,20 +18,26 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.jobs.regions.removals import gap_of
 from rucket.jobs.regions.restrictions.outbox import Outbox
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
+from rucket.model.feature_versions import (
+    GUARANTEES_VERSION,
+    PERMISSION_STATUS_VERSION,
+    RESTRICTIONS_VERSION,
+)
+from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
 from rucket.service.geo.compatibility.grants import for_earlier_release
 from rucket.service.geo.permissions.grant_order import (
-    catching_up_sync,
     delivery_report,
     forget_removed_regions,
     grants_waiting_for,
+    may_lack_removals,
 )
 from rucket.service.geo.progress.stream_notes import (
     LANE_PROGRESS,
@@ -41,6 +47,7 @@ from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import BucketChange, EntityChange, VersionChange
 from rucket.state.cluster_version import cluster_version
 from rucket.state.entity_kinds import KINDS
+from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
@@ -49,8 +56,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.jobs.regions.ports import StreamPorts
+    from rucket.jobs.regions.removals import Gap, RemovalsAhead
     from rucket.jobs.regions.restrictions.outbox import Origin
-    from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingSummary
+    from rucket.model.grant_order import GrantOrder, PendingSummary
     from rucket.model.jobs.holds import Hold
     from rucket.model.messages.region_messages import Batch
     from rucket.ports.index import Snapshot
@@ -61,6 +69,10 @@ _POLL_S: Final = 0.05
 _RETRY_S: Final = 0.5
 _REPORT_S: Final = 1.0
 _URGENT_REPORT_S: Final = 0.1
+_REMOVAL_REPORT_S: Final = 0.25
+_GRANT_POLL_S: Final = 0.5
+"""The interval of reports while removals are undelivered. Responses reveal pending grants."""
+
 _REFRESH_S: Final = 5.0
 """The interval of handshakes, of unchanged reports, and of commits of the position."""
 
@@ -81,10 +93,15 @@ class RestrictionLane:
 
     Attributes:
         stream_progress: Returns what the running stream has delivered, if it knows.
+        removals: Runs while the other region has pending grants that may wait for removals.
     """
 
     def __init__(self, ports: StreamPorts) -> None:
         self._ports = ports
+        self.removals: RemovalsAhead | None = None
+        self._gap: Gap = None
+        self._is_backfilling = False
+        self._removal_hlc = 0
         self._now_s = ports.gateway.clock.monotonic_s
         self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
@@ -121,6 +138,11 @@ class RestrictionLane:
         self._outbox = self._reported = self._rescanned = None
         self._holds = []
         self._handshake_at_s = -math.inf
+        self._reset_removals()
+
+    def _reset_removals(self) -> None:
+        if self.removals is not None:
+            self.removals.reset()
 
     async def wait_until_ahead(self) -> bool:
         """Waits briefly until the lane has sent all current changes to identities and buckets.
@@ -152,7 +174,7 @@ class RestrictionLane:
         if report is None:
             self.reset()
             return StepResult(_POLL_S)
-        has_sent = False
+        report, has_sent = self._with_removals(report, outbox), False
         if self._now_s() >= self._retry_at_s:
             try:
                 has_sent = await self._send(outbox, report, local_version)
@@ -160,6 +182,7 @@ class RestrictionLane:
                 _logger.debug("restrictions for region %s: %s", self._ports.other.name, error)
                 # The lane keeps reading the log, so that it is up to date when the link returns.
                 self._retry_at_s, self._handshake_at_s = self._now_s() + _RETRY_S, -math.inf
+                self._reset_removals()
         if not outbox.has_settings:
             self._sent_number = outbox.position.sequence_number
         # A commit that hangs must not delay a queued change.
@@ -167,10 +190,36 @@ class RestrictionLane:
             await self._save(outbox, report)
         if has_read or has_sent:
             return StepResult(0.0)
-        if not outbox.is_empty:
+        if not outbox.is_empty or (self._has_peer_grants and self._lacks_removals(report)):
             return StepResult(_POLL_S, is_working=True)
         report_at_s = self._sent_at_s + self._report_interval_s(report)
         return no_work(_POLL_S, report_at_s - self._now_s())
+
+    @property
+    def _has_peer_grants(self) -> bool:
+        return self._peer_grants is not None and self._peer_grants.count > 0
+
+    def _lacks_removals(self, report: GrantOrder) -> bool:
+        """Returns whether a grant in the other region would have to wait for a later report."""
+        is_supported = self._peer_version >= GUARANTEES_VERSION
+        return is_supported and report.progress.removals_hlc() < self._removal_hlc
+
+    def _with_removals(self, report: GrantOrder, outbox: Outbox) -> GrantOrder:
+        """Adds the progress of the removals that have overtaken the stream, and sends more."""
+        if self._is_backfilling:
+            report = msgspec.structs.replace(report, progress=DeliveryProgress(0))
+        if self.removals is None:
+            return report
+        if self._is_backfilling or self.removals.gap != self._gap:
+            self.removals.reset(self._gap)
+        if (ahead := self.removals.progress) is not None:
+            # As in `_read`, a progress record must not cause another report.
+            ahead = msgspec.structs.replace(ahead, hlc=min(ahead.hlc, outbox.moved_hlc))
+            progress = msgspec.structs.replace(report.progress, removals=ahead)
+            report = msgspec.structs.replace(report, progress=progress)
+        is_wanted = self._has_peer_grants and self._lacks_removals(report)
+        self.removals.update(is_wanted=is_wanted and not self._is_backfilling)
+        return report
 
     def _load(self, snapshot: Snapshot) -> Outbox | None:
         """Returns None until the stream has begun, which first sends all identities anyway."""
@@ -192,15 +241,20 @@ class RestrictionLane:
             recent = msgspec.structs.replace(recent, hlc=min(recent.hlc, outbox.moved_hlc))
         with self._ports.index.snapshot() as snapshot:
             report = delivery_report(snapshot, self._ports.stream, recent)
-            sync = catching_up_sync(snapshot, self._ports.stream)
+            self._gap = gap_of(snapshot, self._ports.stream)
+            self._removal_hlc = last_removal_hlc(snapshot, "")
+            has_third_region = len(self._ports.gateway.settings.other_regions) > 1
+            self._is_backfilling = has_third_region and may_lack_removals(
+                snapshot, self._ports.stream
+            )
             version, self._epoch_hlc = cluster_version(snapshot), authorization_epoch(snapshot)
             if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
                 self._holds = grants_waiting_for(snapshot, self._ports.other.name)
                 self._listed_at_s = self._now_s()
-        if sync is not None and (period := (sync.since_hlc, sync.told_from_hlc)) != self._rescanned:
+        if self._gap is not None and self._gap != self._rescanned:
             # The other region may have lost what the lane has sent.
-            self._rescanned = period
-            outbox.rescan(sync.since_hlc)
+            self._rescanned = self._gap
+            outbox.rescan(self._gap[0])
         return outbox.collect(), report, version
 
     async def _send(self, outbox: Outbox, report: GrantOrder, local_version: int) -> bool:
@@ -258,10 +312,14 @@ class RestrictionLane:
     def _report_interval_s(self, report: GrantOrder) -> float:
         if self._reported is None:
             return 0.0
+        lacks_removals = self._lacks_removals(self._reported)
         if report.progress == self._reported.progress:
+            if lacks_removals:
+                return _GRANT_POLL_S
             return _REPORT_S if self._page_hlc else _REFRESH_S
-        has_pending = self._reported.progress.complete_hlc() < self._needed_hlc
-        return _URGENT_REPORT_S if has_pending else _REPORT_S
+        if self._has_peer_grants or self._reported.progress.complete_hlc() < self._needed_hlc:
+            return _URGENT_REPORT_S
+        return _REMOVAL_REPORT_S if lacks_removals else _REPORT_S
 
     def _is_supported(self, change: Change) -> bool:
         if not isinstance(change, EntityChange):

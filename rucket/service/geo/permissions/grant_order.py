@@ -33,6 +33,7 @@ from rucket.state.grants.pending_grants import (
     relayed_grants,
     reported_progress,
 )
+from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 
@@ -64,6 +65,16 @@ def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
     """
     sync = FULL_SYNC.read(snapshot, stream)
     return sync if sync is not None and sync.since_hlc < max(sync.told_from_hlc, 1) else None
+
+
+def may_lack_removals(snapshot: Snapshot, stream: str) -> bool:
+    """Returns whether a stream's first backfill has yet to deliver removals.
+
+    A third region that lacks those removals may have sent the removed objects to the new peer.
+    """
+    sync = FULL_SYNC.read(snapshot, stream)
+    is_first = sync is not None and 0 < sync.told_from_hlc <= sync.since_hlc
+    return is_first and last_removal_hlc(snapshot, "") > 0
 
 
 def delivery_report(

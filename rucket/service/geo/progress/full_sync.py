@@ -103,6 +103,11 @@ class FullSync(Record, frozen=True):
         """Returns a sync that sends only entities, for a region that already has all other data."""
         return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
 
+    @classmethod
+    def of_objects(cls) -> FullSync:
+        """Returns a scan that skips users and entities."""
+        return cls(_Stage.TOMBSTONES)
+
     def next(self, index: IndexReader) -> tuple[list[Change], FullSync | None]:
         """Returns the next batch of changes and the position from which to continue.
 

@@ -44,7 +44,7 @@ def relayed_removals(
         names = {
             change.name
             for change in changes
-            if isinstance(change, BucketChange) and _reports_deletion(snapshot, change)
+            if isinstance(change, BucketChange) and reports_deletion(snapshot, change)
         }
     for name in sorted(names):
         start, stop = ordered(name), prefix_end(ordered(name))
@@ -63,7 +63,7 @@ def relayed_removals(
             ]
 
 
-def _reports_deletion(snapshot: Snapshot, change: BucketChange) -> bool:
+def reports_deletion(snapshot: Snapshot, change: BucketChange) -> bool:
     """Returns whether a change is the deletion of a bucket, or its creation after a deletion."""
     state = find_changed_bucket(snapshot, change)
     if state is None or not state.removed:

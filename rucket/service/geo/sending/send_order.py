@@ -115,6 +115,7 @@ class Entry(Generic[M]):
         mark: The progress from which the change is found again after a failure.
         sends_data: Whether a small version's data is sent without asking if it is needed.
         is_announced: Whether the restrictions in the change are already in effect.
+        is_independent: Whether a deletion is known not to follow a copy of its data.
         is_rewrite: Whether a new version has had to wait for an earlier change to its key.
         is_ahead: Whether the other region has reported a timestamp in its future.
         open_count: The number of unfinished requests and transfers. It is 0 until the release.
@@ -124,6 +125,7 @@ class Entry(Generic[M]):
     mark: M
     sends_data: bool
     is_announced: bool = False
+    is_independent: bool = False
     is_rewrite: bool = False
     is_ahead: bool = False
     open_count: int = 0
@@ -238,7 +240,8 @@ class SendOrder(Generic[M]):
         for index, entry in enumerate(self._entries):
             planned, summary = entry.planned, before
             is_blocked = bool(entry.open_count) or _waits(entry, before, in_sequence)
-            if not is_blocked and planned.kind is Kind.DELETION and planned.keys[0] not in sources:
+            may_follow_copy = planned.kind is Kind.DELETION and not entry.is_independent
+            if not is_blocked and may_follow_copy and planned.keys[0] not in sources:
                 is_rewritten = last_writes.get(planned.keys[0], -1) > index
                 is_blocked = any(
                     each.has_plain_version if is_rewritten else each.has_version

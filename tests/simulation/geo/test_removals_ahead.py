@@ -1,0 +1,206 @@
+"""While a region has pending grants, removals reach it ahead of a backlog of other data."""
+
+import json
+
+import pytest
+
+from rucket.model.errors import CorruptionError
+from rucket.service.geo.progress.stream_notes import FULL_SYNC, STREAM_PREFIX
+from rucket.service.geo.sending.outgoing import OutgoingChanges
+from rucket.state.grants.pending_grants import reported_progress
+from rucket.state.regions.removals import last_removal_hlc
+from tests.simulation.geo.run import small_limits
+from tests.simulation.geo.scenario import run_scenario
+from tests.simulation.geo.ways import Ways
+
+VIDEO = "v" * 40_000
+_ALLOW = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+_POLICY = {"Version": "2012-10-17", "Statement": [{**_ALLOW, "Resource": "arn:aws:s3:::bucket/*"}]}
+_VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+_TAGS = "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>"
+
+
+@pytest.fixture(autouse=True)
+def slow(monkeypatch):
+    """Each direction takes 100 ms. Returns further delays, by the bytes that a request contains."""
+    delays_s, send = {b"v" * 100: 600.0}, Ways.request
+
+    async def request(ways, source, target, sent):
+        await ways._tasks.sleep(0.1 + sum(s for text, s in delays_s.items() if text in sent.body))
+        response = await send(ways, source, target, sent)
+        await ways._tasks.sleep(0.1)
+        return response
+
+    monkeypatch.setattr(Ways, "request", request)
+    monkeypatch.setattr("tests.simulation.geo.ways._DELAYS_S", (0.001,))
+    monkeypatch.setattr("rucket.model.messages.region_messages.COMPRESSION_RATIO_MAX", 0)
+    with small_limits(0):
+        yield delays_s
+
+
+async def _send(regions, request, body="", region="eu"):
+    response = await regions.request(region, request, body)
+    assert response.status < 300, response.body
+
+
+async def _begin(regions, *, is_versioned=False):
+    await regions.do("eu", "PUT /bucket", "DELETE /bucket?publicAccessBlock=")
+    if is_versioned:
+        await _send(regions, "PUT /bucket?versioning=", _VERSIONING)
+    await _send(regions, "PUT /bucket/secret", "secret")
+    await regions.agree()
+
+
+async def _read(regions, name, find):
+    gateway = regions._gateways[name]
+    return await gateway.tasks.run_blocking(gateway.index.read, find)
+
+
+async def _last_removal(regions):
+    return await _read(regions, "eu", lambda rows: last_removal_hlc(rows, "bucket"))
+
+
+async def _is_reported(regions, hlc):
+    return (await _read(regions, "us", reported_progress))["eu"].removals_hlc("bucket") >= hlc
+
+
+async def _wait_until_reported(regions, hlc, seconds):
+    clock = regions.regions["eu"].clock
+    deadline_s = clock.monotonic_s() + seconds
+    while not await _is_reported(regions, hlc):
+        assert clock.monotonic_s() < deadline_s, "the removal has not been reported"
+        await regions.sleep(0.02)
+
+
+async def _grant(regions, seconds=3):
+    """Publishes the bucket, and returns once the other region may let the grant take effect."""
+    hlc = await _last_removal(regions)
+    await _send(regions, "PUT /bucket?policy=", json.dumps(_POLICY))
+    await _wait_until_reported(regions, hlc, seconds)
+
+
+async def _shown(regions, path):
+    response = await regions.request("us", f"GET /bucket/{path}")
+    return response.body.decode() if response.status == 200 else response.status
+
+
+def test_a_report_follows_a_deletion_promptly():
+    async def story(regions):
+        await _begin(regions)
+        for _ in range(3):
+            await regions.do("eu", "PUT /bucket/secret", "DELETE /bucket/secret")
+            await _wait_until_reported(regions, await _last_removal(regions), 1.0)
+
+    run_scenario(story)
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+@pytest.mark.parametrize("new", [None, "public", "p" * 30_000], ids=["deleted", "small", "large"])
+def test_a_removal_overtakes_more_uploads_than_the_stream_has_queued(is_versioned, new):
+    async def story(regions):
+        await _begin(regions, is_versioned=is_versioned)
+        for number in range(30):
+            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
+        await _send(regions, f"{'PUT' if new else 'DELETE'} /bucket/secret", new or "")
+        await _grant(regions, 5)
+        assert await _shown(regions, "secret") == (new or 404)
+        assert await _shown(regions, "video0") == 404
+
+    run_scenario(story)
+
+
+def test_changed_tags_overtake_an_upload():
+    async def story(regions):
+        await _begin(regions)
+        await _send(regions, "PUT /bucket/video", VIDEO)
+        await _send(regions, "PUT /bucket/secret?tagging=", _TAGS)
+        await _grant(regions)
+        assert "class" in await _shown(regions, "secret?tagging=")
+
+    run_scenario(story)
+
+
+def test_the_copy_of_a_deleted_object_goes_ahead_of_the_deletion():
+    async def story(regions):
+        await _begin(regions)
+        for number in range(30):
+            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
+        await _send(regions, "PUT /bucket/copy", "secret")
+        await regions.do("eu", "DELETE /bucket/secret")
+        await _grant(regions)
+        assert [await _shown(regions, key) for key in ("secret", "copy")] == [404, "secret"]
+
+    run_scenario(story)
+
+
+def test_a_version_in_transit_does_not_appear_after_its_deletion(slow):
+    async def story(regions):
+        await _begin(regions)
+        slow[b"l" * 100] = 8.0
+        await _send(regions, "PUT /bucket/late", "l" * 1000)
+        await regions.sleep(1)
+        await regions.do("eu", "DELETE /bucket/late")
+        await _grant(regions)
+        for _ in range(60):
+            assert await _shown(regions, "late") == 404
+            await regions.sleep(0.2)
+
+    run_scenario(story)
+
+
+def test_an_overwrite_that_was_overwritten_is_reported_only_with_its_successor(slow):
+    async def story(regions):
+        await _begin(regions)
+        slow[b"s" * 100] = 4.0
+        await _send(regions, "PUT /bucket/secret", "f" * 5000)
+        first_hlc = await _last_removal(regions)
+        await regions.sleep(0.15)  # The stream has offered the first overwrite.
+        await _send(regions, "PUT /bucket/secret", "s" * 5000)
+        await _wait_until_reported(regions, first_hlc, 30)
+        assert await _shown(regions, "secret") != "secret"
+
+    run_scenario(story)
+
+
+@pytest.mark.parametrize("key", ["other", "secret"])
+def test_an_unreadable_version_delays_the_report_only_if_it_is_an_overwrite(monkeypatch, key):
+    read = OutgoingChanges.read
+
+    def fail(outgoing, content):
+        if (data := read(outgoing, content)) == b"broken":
+            raise CorruptionError("a blob", "checksum mismatch")
+        return data
+
+    monkeypatch.setattr(OutgoingChanges, "read", fail)
+
+    async def story(regions):
+        await _begin(regions)
+        await _send(regions, f"PUT /bucket/{key}", "broken")
+        await regions.sleep(5)
+        await regions.do("eu", "PUT /bucket/gone", "DELETE /bucket/gone")
+        await _send(regions, "PUT /bucket?policy=", json.dumps(_POLICY))
+        await regions.sleep(3)
+        assert await _is_reported(regions, await _last_removal(regions)) == (key == "other")
+
+    run_scenario(story)
+
+
+def test_removals_that_have_left_the_log_overtake_a_full_sync():
+    async def story(regions):
+        await _begin(regions)
+        await _send(regions, "PUT /bucket/worse", "secret")
+        await regions.agree()
+        regions.part()
+        await regions.do("eu", "DELETE /bucket/secret")
+        await _send(regions, "PUT /bucket/worse", "public")
+        for number in range(30):
+            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
+        for number in range(150):
+            await _send(regions, f"PUT /bucket/zero{number}", "0" * 900)
+        await regions.sleep(120)
+        regions._ways.cut.clear()
+        await _grant(regions, 40)
+        assert [await _shown(regions, key) for key in ("secret", "worse")] == [404, "public"]
+        assert await _read(regions, "eu", lambda rows: FULL_SYNC.read(rows, STREAM_PREFIX + "us"))
+
+    run_scenario(story, backlog_bytes_max=1)

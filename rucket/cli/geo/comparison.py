@@ -38,6 +38,10 @@ _EXIT_CODES: Final = {"equal": 0, "different": 1, "undecided": 1}
 _EXIT_UNKNOWN: Final = 3
 _RATE_BYTES_MIN: Final = 64 * 1024
 _MIB: Final = 1024 * 1024
+_DATA_NOT_READ: Final = (
+    "The stored data was not read and may be damaged. Before you remove a region, run "
+    "`rucket geo verify --data`."
+)
 
 TimeoutOption = Annotated[
     int,
@@ -80,7 +84,7 @@ def verify(
     """Compare this region with all other regions, and repair the differences.
 
     Each region also checks that the data of its objects exists, and fetches lost data from the
-    other regions.
+    other regions. Only --data finds damage inside that data.
 
     Exits with 0 if the regions are equal afterwards, and with 1 if differences remain. Exits with 3
     if the result is unknown, for example because a region is unreachable or runs an older release.
@@ -113,6 +117,13 @@ def resolve(
     version_id: Annotated[
         str | None, typer.Option("--version-id", metavar="ID", help="Resolve only this version.")
     ] = None,
+    allows_expiry: Annotated[
+        bool,
+        typer.Option(
+            "--allow-expiry",
+            help="Keep versions even if a lifecycle rule may then delete older versions at once.",
+        ),
+    ] = False,
     is_confirmed: ConfirmedOption = False,
     timeout_s: TimeoutOption = _TIMEOUT_S,
     common: CommonOptions,
@@ -136,7 +147,9 @@ def resolve(
             _print_gaps(gaps, _unlisted_count(peers))
             typer.echo(f"nothing was changed: pass --yes to {action} all matching versions")
         raise typer.Exit(1)
-    view = _compare(client, "resolve", {"action": action.value, **scope}, timeout_s)
+    # Earlier releases reject the field.
+    consent = {"allows_expiry": True} if allows_expiry else {}
+    view = _compare(client, "resolve", {"action": action.value, **scope, **consent}, timeout_s)
     if view["result"] == "undecided":
         # A pass in the other direction may have finished before the decision took effect.
         view = _compare(client, "verify", {}, timeout_s)
@@ -213,6 +226,8 @@ def _report(view: Any, output: Format, *, reads_data: bool = False) -> None:
         for peer in peers:
             if peer["reason"]:
                 typer.echo(f"\n{peer['name']}: {one_line(peer['reason'])}")
+        if view["result"] == "equal" and not reads_data:
+            typer.echo(_DATA_NOT_READ, err=True)
         if view["result"] == "running":
             typer.echo(
                 "\nThe result is unknown, because the comparison is still running. Run the command "

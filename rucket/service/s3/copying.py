@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from rucket.service.s3.multipart import UploadName
 
 COPY_ATTEMPTS_MAX = 5
+_DATA_FIELDS = ("etag", "encryption", "streams", "storage_class")
 
 FindSource = Callable[["Snapshot"], tuple[ObjectMetadata, Content]]
 """Looks up the source. Raises S3Error if the source is missing or access is denied."""
@@ -168,6 +169,10 @@ async def copy_object(
             )
             outcome = committed_or_conflicted(await _commit(context, command, copied.ingested))
             if isinstance(outcome, Committed):
+                new = copied.metadata
+                is_same = copied.ingested is None and all(
+                    getattr(new, name) == getattr(source, name) for name in _DATA_FIELDS
+                )
                 return StoredObject(
                     copied.metadata.etag,
                     HlcTimestamp(outcome.hlc).physical_ms,
@@ -176,6 +181,7 @@ async def copy_object(
                     version_id=written_version_id(outcome),
                     metadata=metadata_for_rules(bucket, command.metadata, outcome.hlc),
                     name=VersionName(outcome.hlc, outcome.version_id),
+                    same_data_as=VersionName(source.hlc, source.version_id) if is_same else None,
                 )
         raise ConditionalRequestConflict
 

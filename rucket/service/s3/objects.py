@@ -66,6 +66,7 @@ class StoredObject(msgspec.Struct, frozen=True):
         version_id: The version ID, or None for a null version.
         metadata: The object's metadata, set only if lifecycle rules may need it.
         name: The name of the new version, set only for a copy.
+        same_data_as: The source of a copy that has the same stored bytes and storage class.
     """
 
     etag: str
@@ -75,6 +76,7 @@ class StoredObject(msgspec.Struct, frozen=True):
     version_id: str | None = None
     metadata: ObjectMetadata | None = None
     name: VersionName | None = None
+    same_data_as: VersionName | None = None
 
 
 class OpenObject(msgspec.Struct, frozen=True):

@@ -197,6 +197,34 @@ def test_a_global_deletion_keeps_the_order_for_a_region_that_was_unreachable(mon
     run_coordinated(story)
 
 
+def test_a_global_deletion_does_not_overtake_a_copy_of_its_object(pieces):
+    async def story(regions):
+        await _prepare(regions, consistency="Global")
+        regions.stall_replication()
+        pieces.clear()
+        await regions.do("eu", "PUT /two/key", headers={"x-amz-copy-source": "/one/key"})
+        await regions.do("eu", "DELETE /one/key")
+        await regions.tasks.sleep(5)
+        await _watch(regions, "one/key", "two/key")
+        assert not pieces
+
+    run_coordinated(story)
+
+
+def test_a_global_move_reaches_a_region_that_is_still_receiving_the_source():
+    async def story(regions):
+        await _prepare(regions, consistency="Global")
+        regions.stall_replication()
+        write = regions.tasks.spawn(regions.send("eu", "PUT /one/new", BODY), "write")
+        await regions.tasks.sleep(0.3)
+        await _move(regions, "one/new", "two/new")
+        for name in ("ap", "us"):
+            assert (await regions.do(name, "GET /two/new")).body.decode() == BODY
+        await write
+
+    run_coordinated(story)
+
+
 def test_an_earlier_release_receives_the_data_first(monkeypatch):
     monkeypatch.setattr(renames, "find_former_version", lambda *_: None)
 

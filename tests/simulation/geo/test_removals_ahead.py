@@ -9,6 +9,7 @@ from rucket.service.geo.progress.stream_notes import FULL_SYNC, STREAM_PREFIX
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.grants.pending_grants import reported_progress
 from rucket.state.regions.removals import last_removal_hlc
+from tests.simulation.geo.coordinated import run_coordinated, status_of
 from tests.simulation.geo.run import small_limits
 from tests.simulation.geo.scenario import run_scenario
 from tests.simulation.geo.ways import Ways
@@ -120,17 +121,31 @@ def test_changed_tags_overtake_an_upload():
     run_scenario(story)
 
 
-def test_the_copy_of_a_deleted_object_goes_ahead_of_the_deletion():
+@pytest.mark.parametrize("is_move", [False, True])
+def test_the_copy_of_a_deleted_object_goes_ahead_of_the_deletion(is_move):
     async def story(regions):
-        await _begin(regions)
+        await regions.create_bucket("bucket", "Regional")
+        await regions.create_bucket("other", "Regional")
+        await regions.do("eu", "DELETE /bucket?publicAccessBlock=")
+        await regions.do("eu", "PUT /bucket/secret", "secret")
+        await regions.converge()
         for number in range(30):
-            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
-        await _send(regions, "PUT /bucket/copy", "secret")
-        await regions.do("eu", "DELETE /bucket/secret")
-        await _grant(regions)
-        assert [await _shown(regions, key) for key in ("secret", "copy")] == [404, "secret"]
+            await regions.do("eu", f"PUT /bucket/video{number}", VIDEO[:5000])
+        source = {"x-amz-copy-source": "/bucket/secret"}
+        if is_move:
+            await regions.do("eu", "POST /other/copy?x-rucket-move=", headers=source)
+        else:
+            await regions.do("eu", "PUT /other/copy", headers=source)
+            await regions.do("eu", "DELETE /bucket/secret")
+        await regions.do("eu", "PUT /bucket?policy=", json.dumps(_POLICY))
+        for _ in range(200):
+            if status_of(await regions.send("us", "GET /bucket/secret")) == 404:
+                break
+            await regions.tasks.sleep(0.02)
+        assert status_of(await regions.send("us", "GET /bucket/secret")) == 404
+        assert (await regions.do("us", "GET /other/copy")).body == b"secret"
 
-    run_scenario(story)
+    run_coordinated(story)
 
 
 def test_a_version_in_transit_does_not_appear_after_its_deletion(slow):

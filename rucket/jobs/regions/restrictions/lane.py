@@ -319,7 +319,9 @@ class RestrictionLane:
             return _REPORT_S if self._page_hlc else _REFRESH_S
         if self._has_peer_grants or self._reported.progress.complete_hlc() < self._needed_hlc:
             return _URGENT_REPORT_S
-        return _REMOVAL_REPORT_S if lacks_removals else _REPORT_S
+        if not lacks_removals:
+            return _REPORT_S
+        return _REMOVAL_REPORT_S if self._lacks_removals(report) else _URGENT_REPORT_S
 
     def _is_supported(self, change: Change) -> bool:
         if not isinstance(change, EntityChange):

@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
+from rucket.model.buckets.configurations import LIFECYCLE
 from rucket.model.errors import InvalidRequest
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.comparison_messages import Resolution
 from rucket.service.geo.comparison.notes import PAIRS, commit_notes, is_outdated, trigger_note
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.status import RegionData, request_checks, view_data
+from rucket.service.s3.lifecycle_rules import matches_prefix, rules_of
 from rucket.service.suspect_blobs import supports_refetch
+from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.model.messages.comparison_messages import PassReport
@@ -75,12 +78,15 @@ class ComparisonView(msgspec.Struct, frozen=True):
 
     Attributes:
         data: The state of the object data in every region, starting with this region.
+        is_data_read: Whether the comparison reads the stored data. Otherwise, `result` says nothing
+            about damage inside a blob.
     """
 
     region: str
     result: ComparisonResult
     regions: tuple[PeerComparison, ...]
     data: tuple[RegionData, ...] = ()
+    is_data_read: bool = False
 
 
 class VerifyRequest(msgspec.Struct, frozen=True):
@@ -96,12 +102,17 @@ class VerifyRequest(msgspec.Struct, frozen=True):
 
 
 class ResolveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An operator's decision about undecided versions. See `Resolution`."""
+    """An operator's decision about undecided versions. See `Resolution`.
+
+    Attributes:
+        allows_expiry: Whether to keep versions although a lifecycle rule may then delete others.
+    """
 
     action: Annotated[str, msgspec.Meta(pattern=r"\A(keep|delete)\Z")]
     bucket: str
     key: str = ""
     version_id: str = ""
+    allows_expiry: bool = False
 
 
 async def request_comparison(context: ServiceContext, request: VerifyRequest | None = None) -> str:
@@ -130,16 +141,36 @@ async def request_resolution(context: ServiceContext, request: ResolveRequest) -
     """Like `request_comparison`, but the comparison also keeps or deletes undecided versions.
 
     Raises:
-        InvalidRequest: The last comparison reported no undecided versions.
+        InvalidRequest: The last comparison reported no undecided versions, or a lifecycle rule
+            could delete the versions that the kept versions make noncurrent.
     """
     if not any(each.undecided for each in view_comparison(context).regions):
         raise InvalidRequest(
             "The last comparison found no undecided versions. Run `rucket geo verify` first."
         )
+    if request.action == "keep" and not request.allows_expiry:
+        _check_keeps_older_versions(context, request)
     expires_ms = context.clock.wall_ms() + _RESOLUTION_VALID_MS
     scope = request.bucket, request.key, request.version_id
     resolution = Resolution(request.action == "keep", *scope, expires_ms)
     return await _start(context, resolution, None)
+
+
+def _check_keeps_older_versions(context: ServiceContext, request: ResolveRequest) -> None:
+    """A version is noncurrent since its successor was written, however late that one arrives."""
+    bucket = context.index.read(lambda snapshot: find_bucket(snapshot, request.bucket))
+    if bucket is None or not bucket.versioning or LIFECYCLE not in bucket.configurations:
+        return
+    for rule in rules_of(bucket.configurations[LIFECYCLE]).enabled:
+        if rule.noncurrent_version_expiration is not None and (
+            not request.key or matches_prefix(rule, request.key)
+        ):
+            raise InvalidRequest(
+                f"Bucket {bucket.name} has a lifecycle rule that expires noncurrent versions. A "
+                "kept version makes the older versions of its key noncurrent since the time at "
+                "which it was written, so the rule could delete them at once. Disable the rule "
+                "until you have copied the older versions that you need, or pass --allow-expiry."
+            )
 
 
 def view_comparison(context: ServiceContext, token: str | None = None) -> ComparisonView:
@@ -163,7 +194,7 @@ def view_comparison(context: ServiceContext, token: str | None = None) -> Compar
             for each in others
         ]
     result = min((each.result for each in peers), key=list(ComparisonResult).index)
-    return ComparisonView(settings.region, result, tuple(peers), tuple(data))
+    return ComparisonView(settings.region, result, tuple(peers), tuple(data), reads_data)
 
 
 def view_peer(snapshot: Snapshot, settings: ServiceSettings, name: str) -> PeerComparison:

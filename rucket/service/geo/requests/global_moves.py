@@ -1,7 +1,8 @@
-"""Orders a move out of a ``Global`` bucket, whose deletions do not wait for the stream."""
+"""Orders a move or copy out of a ``Global`` bucket, whose deletions do not wait for the stream."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError, RegionUnreachableError, ServiceUnavailable
@@ -10,7 +11,10 @@ from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import placement_of
 from rucket.service.geo.sending.delivery import TIMEOUT_S
+from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
+from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.state.changes import RemovalChange
+from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Move
@@ -24,7 +28,7 @@ async def prepare_global_move(
     """Delivers a move's replacement to the reachable regions, if the source's bucket is ``Global``.
 
     Raises:
-        ServiceUnavailable: A region has the source, and has not stored the replacement.
+        ServiceUnavailable: A reachable region has not stored the replacement.
     """
     coordinator = coordinator_of(context)
     if coordinator is None or placement_of(bucket).consistency != "Global":
@@ -34,7 +38,10 @@ async def prepare_global_move(
     async def deliver(peer: Peer) -> None:
         region, outgoing = context.settings.region, coordinator.outgoing
         try:
-            delivery = require_replacements(region, context.index, outgoing, peer, [deletion])
+            # A region that lacks the source may still receive it from its unfinished write.
+            delivery = require_replacements(
+                region, context.index, outgoing, peer, [deletion], is_decider=True
+            )
             await peer.messages.within(TIMEOUT_S, delivery)
         except RegionUnreachableError:
             return  # Whatever sends the deletion to that region later repeats the check.
@@ -46,3 +53,28 @@ async def prepare_global_move(
 
     peers = list(coordinator.keys.peers.values())
     await for_each_concurrently(context.tasks, peers, deliver, len(peers))
+
+
+async def announce_global_copy(
+    context: ServiceContext, bucket_name: str, key: str, copy: Move
+) -> None:
+    """Lets the reachable regions repeat a copy from their own source, if its bucket is ``Global``.
+
+    Many clients move an object by copying and deleting it, and that deletion would overtake the
+    copy. The copy has already succeeded, so a region that does not respond receives it later.
+    """
+    coordinator = coordinator_of(context)
+    if coordinator is None or (bucket_name, key) == (copy.bucket_name, copy.key):
+        return
+    bucket = context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
+    if bucket is None or placement_of(bucket).consistency != "Global":
+        return
+    deletion = RemovalChange(bucket.bucket_id, bucket.name, key, move=copy)
+    sender = context.settings.region, context.index, coordinator.outgoing
+
+    async def deliver(peer: Peer) -> None:
+        with suppress(TimeoutError):
+            delivery = require_replacements(*sender, peer, [deletion])
+            await peer.messages.within(RESPONSE_TIMEOUT_S, delivery)
+
+    await ask_reachable(context, coordinator.keys.peers.values(), deliver)

@@ -10,6 +10,8 @@ from rucket.model.errors import InvalidArgument, InvalidRequest
 from rucket.model.identifiers.version_ids import NULL_VERSION_ID
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.objects.encryption import hides_content
+from rucket.model.records import Move
+from rucket.service.geo.requests.global_moves import announce_global_copy
 from rucket.service.s3 import copying
 from rucket.service.s3.copying import CopyPlan, NewChecksum
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED, new_metadata
@@ -65,6 +67,10 @@ async def copy_object(request: S3Request, context: ServiceContext) -> S3Response
         write_condition(request.headers),
         await encryption_of_write(request, context, bucket),
     )
+    if stored.same_data_as is not None and stored.name is not None:
+        source = source_request.source
+        copy = Move(stored.same_data_as, bucket.name, key_of(request), stored.name)
+        await announce_global_copy(context, source.bucket, source.key, copy)
     versions = version_headers(stored)
     if bucket.versioning and not versions:
         versions = [("x-amz-version-id", NULL_VERSION_ID)]  # unlike PutObject, a copy reports it

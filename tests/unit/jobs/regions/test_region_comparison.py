@@ -8,6 +8,13 @@ import random
 import pytest
 
 from rucket.jobs.regions.history import expire_history
+from rucket.model.buckets.configurations import (
+    LIFECYCLE,
+    LifecycleRule,
+    NoncurrentVersionExpiration,
+    StoredLifecycle,
+    encode_configuration,
+)
 from rucket.model.errors import InvalidRequest
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.records import AccessKey, Content, Extent, User
@@ -205,6 +212,27 @@ async def test_the_operator_decides_gaps_that_may_be_old_deletions(versioning):
         for region in (ap, eu, us):
             assert not region.newest("deleted")
             assert all(map(region.newest, ("skipped", "shared", "recent")))
+
+
+async def test_keeping_a_version_is_refused_while_a_rule_would_expire_the_older_versions():
+    async with empty_regions() as (deployment, eu, us):
+        await _share_bucket(eu, "key", versioning="Enabled")
+        expiration = NoncurrentVersionExpiration(noncurrent_days=1)
+        rule = LifecycleRule(status="Enabled", prefix="k", noncurrent_version_expiration=expiration)
+        document = encode_configuration(StoredLifecycle([rule]))
+        named = eu.bucket.bucket_id, "bucket", LIFECYCLE
+        await eu.commit(commands.PutBucketConfiguration, *named, document)
+        await eu.put("key", etag="newer")
+        _upgrade_days_later(deployment)
+        view = await eu.verify()
+        assert (view.result, view.is_data_read) == ("undecided", False)
+        for key in ("", "key"):
+            with pytest.raises(InvalidRequest, match="--allow-expiry"):
+                await _resolve(deployment, eu, "keep", key)
+        assert (await _resolve(deployment, eu, "keep", "other")).result == "undecided"
+        await request_resolution(eu.context, ResolveRequest("keep", "bucket", allows_expiry=True))
+        await deployment.run()
+        assert us.newest("key").etag == "newer"
 
 
 async def test_an_old_overwrite_that_was_skipped_needs_no_decision():

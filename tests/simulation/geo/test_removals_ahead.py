@@ -18,6 +18,10 @@ VIDEO = "v" * 40_000
 _ALLOW = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
 _POLICY = {"Version": "2012-10-17", "Statement": [{**_ALLOW, "Resource": "arn:aws:s3:::bucket/*"}]}
 _VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+_OWNERSHIP = (
+    "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>"
+    "</OwnershipControls>"
+)
 _TAGS = "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>"
 
 
@@ -198,6 +202,36 @@ def test_an_unreadable_version_delays_the_report_only_if_it_is_an_overwrite(monk
         assert await _is_reported(regions, await _last_removal(regions)) == (key == "other")
 
     run_scenario(story)
+
+
+@pytest.mark.parametrize("loss", ["bucket", "log"])
+def test_the_deletion_goes_ahead_in_place_of_a_narrowed_acl_that_cannot_be_sent(loss):
+    async def story(regions):
+        await regions.do("eu", "PUT /archive")
+        await _begin(regions)
+        await _send(regions, "PUT /bucket?ownershipControls=", _OWNERSHIP)
+        await regions.agree()
+        regions.part()
+        for number in range(30):
+            await _send(regions, f"PUT /archive/{number}", VIDEO[:5000])
+        acl = (await regions.request("eu", "GET /bucket/secret?acl=")).body.decode()
+        await _send(regions, "PUT /bucket/secret?acl=", acl)
+        if loss == "bucket":
+            await regions.do("eu", "DELETE /bucket/secret", "DELETE /bucket")
+            await regions.sleep(2)  # A request with the ACL may still be on its way.
+        else:
+            await _send(regions, "PUT /bucket/secret", "new")
+            for number in range(150):
+                await _send(regions, f"PUT /archive/zero{number}", "0" * 900)
+            await regions.sleep(120)
+        regions._ways.cut.clear()
+        for _ in range(100):
+            if await _shown(regions, "secret") != "secret":
+                break
+            await regions.sleep(0.3)
+        assert await _shown(regions, "secret") != "secret"
+
+    run_scenario(story, backlog_bytes_max=1 if loss == "log" else 2**30)
 
 
 def test_removals_that_have_left_the_log_overtake_a_full_sync():

@@ -93,7 +93,8 @@ class RestrictionLane:
 
     Attributes:
         stream_progress: Returns what the running stream has delivered, if it knows.
-        removals: Runs while the other region has pending grants that may wait for removals.
+        removals: Runs while the other region has pending grants that may wait for removals, or
+            serves a version whose changed ACL the lane could not send.
     """
 
     def __init__(self, ports: StreamPorts) -> None:
@@ -102,6 +103,7 @@ class RestrictionLane:
         self._gap: Gap = None
         self._is_backfilling = False
         self._removal_hlc = 0
+        self._missed_acl_hlc = 0  # The removals up to here may end versions with an unsent ACL.
         self._now_s = ports.gateway.clock.monotonic_s
         self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
@@ -190,7 +192,7 @@ class RestrictionLane:
             await self._save(outbox, report)
         if has_read or has_sent:
             return StepResult(0.0)
-        if not outbox.is_empty or (self._has_peer_grants and self._lacks_removals(report)):
+        if not outbox.is_empty or self._needs_removals(report):
             return StepResult(_POLL_S, is_working=True)
         report_at_s = self._sent_at_s + self._report_interval_s(report)
         return no_work(_POLL_S, report_at_s - self._now_s())
@@ -203,6 +205,12 @@ class RestrictionLane:
         """Returns whether a grant in the other region would have to wait for a later report."""
         is_supported = self._peer_version >= GUARANTEES_VERSION
         return is_supported and report.progress.removals_hlc() < self._removal_hlc
+
+    def _needs_removals(self, report: GrantOrder) -> bool:
+        """Returns whether removals must overtake the stream."""
+        if self.removals is None or self._is_backfilling or not self._lacks_removals(report):
+            return False
+        return self._has_peer_grants or report.progress.removals_hlc() < self._missed_acl_hlc
 
     def _with_removals(self, report: GrantOrder, outbox: Outbox) -> GrantOrder:
         """Adds the progress of the removals that have overtaken the stream, and sends more."""
@@ -217,8 +225,7 @@ class RestrictionLane:
             ahead = msgspec.structs.replace(ahead, hlc=min(ahead.hlc, outbox.moved_hlc))
             progress = msgspec.structs.replace(report.progress, removals=ahead)
             report = msgspec.structs.replace(report, progress=progress)
-        is_wanted = self._has_peer_grants and self._lacks_removals(report)
-        self.removals.update(is_wanted=is_wanted and not self._is_backfilling)
+        self.removals.update(is_wanted=self._needs_removals(report))
         return report
 
     def _load(self, snapshot: Snapshot) -> Outbox | None:
@@ -243,6 +250,8 @@ class RestrictionLane:
             report = delivery_report(snapshot, self._ports.stream, recent)
             self._gap = gap_of(snapshot, self._ports.stream)
             self._removal_hlc = last_removal_hlc(snapshot, "")
+            if outbox.may_miss_acls:
+                self._missed_acl_hlc, outbox.may_miss_acls = self._removal_hlc, False
             has_third_region = len(self._ports.gateway.settings.other_regions) > 1
             self._is_backfilling = has_third_region and may_lack_removals(
                 snapshot, self._ports.stream
@@ -271,6 +280,11 @@ class RestrictionLane:
         page_hlc = self._page_hlc if orders_grants else None
         sent = await ports.tasks.run_blocking(
             partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
+        )
+        sources = set(sent.sources)
+        outbox.may_miss_acls |= any(
+            isinstance(change, VersionChange) and change.acl is not None and source not in sources
+            for source, change in enumerate(current[: sent.change_count])
         )
         # The batch comes from the index, which can be far ahead of the lane's position.
         claimed = await ports.tasks.run_blocking(self._applied) if queued else None

@@ -82,13 +82,15 @@ class Outbox:
         has_moved: Whether the log has had more than progress records since this was last cleared.
         moved_hlc: The log has only progress records between this timestamp and `position`.
         claimed_hlc: See `LaneProgress`.
+        may_miss_acls: Whether the changed ACL of a deleted or overwritten version may have been
+            left out since this was last cleared. A rescan cannot find such a change.
     """
 
     def __init__(self, index: IndexReader, log: LogReader, progress: LaneProgress) -> None:
         self._index = index
         self._log = log
         self.position = progress.position
-        self.has_moved = False
+        self.has_moved = self.may_miss_acls = False
         self.moved_hlc = progress.position.hlc
         self.claimed_hlc = progress.claimed_hlc
         self._floor_hlc = progress.floor_hlc
@@ -118,6 +120,7 @@ class Outbox:
     def collect(self) -> bool:
         """Reads the next log records and index rows. Returns whether there were any. Blocks."""
         has_read = len(self._settings.changes) < QUEUED_MAX and self._read_log()
+        self.may_miss_acls |= self._versions.is_scanning
         return self._settings.read_page() or self._versions.read_page() or has_read
 
     def peek(self, count: int) -> dict[Change, Origin | None]:

@@ -114,6 +114,23 @@ def test_a_removal_overtakes_more_uploads_than_the_stream_has_queued(is_versione
     run_scenario(story)
 
 
+def test_a_write_goes_ahead_once_the_version_that_it_beats_has_arrived(slow):
+    async def story(regions):
+        await _begin(regions)
+        for number in range(30):
+            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
+        slow[b"older"] = 2.0
+        await _send(regions, "PUT /bucket/key", "older", "us")
+        await regions.sleep(1)
+        await _send(regions, "PUT /bucket/key", "newer")
+        await regions.sleep(3)
+        assert await _shown(regions, "key") == "older"
+        await _grant(regions)
+        assert await _shown(regions, "key") == "newer"
+
+    run_scenario(story)
+
+
 def test_changed_tags_overtake_an_upload():
     async def story(regions):
         await _begin(regions)
@@ -171,9 +188,10 @@ def test_an_overwrite_that_was_overwritten_is_reported_only_with_its_successor(s
     async def story(regions):
         await _begin(regions)
         slow[b"s" * 100] = 4.0
+        slow[b"secret"] = 1.0
         await _send(regions, "PUT /bucket/secret", "f" * 5000)
         first_hlc = await _last_removal(regions)
-        await regions.sleep(0.15)  # The stream has offered the first overwrite.
+        await regions.sleep(0.8)  # The stream's offer of the first overwrite is on its way.
         await _send(regions, "PUT /bucket/secret", "s" * 5000)
         await _wait_until_reported(regions, first_hlc, 30)
         assert await _shown(regions, "secret") != "secret"

@@ -4,8 +4,10 @@ import pytest
 
 from rucket.model.grant_order import DeliveryProgress, RemovalProgress
 from rucket.model.records import Content
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.state import commands
-from rucket.state.grants.pending_grants import PROGRESS
+from rucket.state.grants.pending_grants import PROGRESS, reported_progress
 from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from tests.unit.jobs.regions.restrictions.lanes import acl, connected
@@ -71,6 +73,21 @@ async def test_a_write_becomes_a_removal_when_the_version_that_it_beats_arrives(
     assert _last(eu) == 0
     await us.links["eu"].deliver()
     assert _last(eu) > eu.version("key").hlc
+
+
+@pytest.mark.parametrize("names", [("us", "eu"), ("us", "eu", "ap")], ids=len)
+async def test_a_first_sync_delays_the_report_if_a_third_region_may_have_removed_objects(
+    sites, names
+):
+    us, eu, *others = await connected(sites, *names)
+    await us.delete("secret")
+    link, sync = us.links["eu"], FullSync(since_hlc=_now(us) + 1, told_from_hlc=_now(us))
+    await link.note(FULL_SYNC.update(sync))
+    await link.deliver()
+    assert (reported_progress(eu.site.index)["us"].removals_hlc() < _last(us)) == bool(others)
+    await link.note(FULL_SYNC.deletion())
+    await link.run_lane(4)
+    assert reported_progress(eu.site.index)["us"].removals_hlc() >= _last(us)
 
 
 def test_the_progress_of_removals_is_never_below_the_complete_progress():

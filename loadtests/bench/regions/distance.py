@@ -9,10 +9,11 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from functools import partial
 from io import BytesIO
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,9 +24,9 @@ from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.clients.store import Store, object_key
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.regions import distant_pairs
+from loadtests.bench.regions import distant_pairs, request_costs
 from loadtests.bench.regions.clients import ArrivalTracker
-from loadtests.bench.regions.distant_pairs import Sites
+from loadtests.bench.regions.distant_pairs import FIRST_GEO_PORT, Sites
 from loadtests.bench.regions.long_link import LinkShape, enter_private_network, long_link
 from loadtests.bench.reporting.results import Result, combine, table_of
 from loadtests.bench.reporting.throughput import BASELINE
@@ -166,6 +167,24 @@ def _backlog(options: argparse.Namespace, folder: Path) -> Result:
     return _result("Revocations and a slow link", rows)
 
 
+def _requests(options: argparse.Namespace, folder: Path) -> Result:
+    """Measure requests in alternating rounds, so that both releases meet the same conditions."""
+    programs = {"Rucket": None} | ({BASELINE: options.baseline} if options.baseline else {})
+    with long_link(LinkShape(options.round_trip_ms)), ExitStack() as stack:
+        pairs = {
+            name: stack.enter_context(
+                distant_pairs.rucket_regions(folder, program, first_port=port)
+            )
+            for (name, program), port in zip(programs.items(), count(FIRST_GEO_PORT, 10))
+        }
+        log("Durations of requests")
+        durations = request_costs.latencies(pairs, options.round_trip_ms)
+        log("CPU time of plain requests")
+        cpu = request_costs.cpu_times(pairs, max(1, request_costs.OBJECT_COUNT // options.divide))
+    tables = table_of("Durations of requests", durations), table_of("CPU time in both regions", cpu)
+    return Result("Requests in distant regions", tables)
+
+
 def _result(title: str, rows: Sequence[dict[str, Cell]]) -> Result:
     return Result(title, [table_of(title, rows)])
 
@@ -300,6 +319,7 @@ _TRANSFERS: dict[
 _PARTS: dict[str, Callable[[argparse.Namespace, Path], Result]] = {
     "regions": _regions,
     "backlog": _backlog,
+    "requests": _requests,
     **{name: partial(_delay, name) for name in _TRANSFERS},
 }
 

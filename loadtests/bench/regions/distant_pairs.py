@@ -25,12 +25,15 @@ class Sites:
     sender: Deployment
     source: Store
     target: Store
+    receiver: Deployment | None = None
 
 
 @contextmanager
-def rucket_regions(folder: Path, program: Path | None, node_count: int = 1) -> Iterator[Sites]:
+def rucket_regions(
+    folder: Path, program: Path | None, node_count: int = 1, first_port: int = FIRST_GEO_PORT
+) -> Iterator[Sites]:
     """Run two replicating regions with default settings."""
-    ports = count(FIRST_GEO_PORT)
+    ports = count(first_port)
     geo_ports = [[next(ports) for _ in range(node_count)] for _ in REGIONS]
     addresses = [
         f"{region}={far}:{port}"
@@ -47,7 +50,7 @@ def rucket_regions(folder: Path, program: Path | None, node_count: int = 1) -> I
             server.environment = {**server.environment, "RUCKET__GEO__BIND": f"{LOOPBACK}:{port}"}
         regions.append(rucket)
     with regions[0] as first, regions[1] as second:
-        yield Sites(first, *RegionPair(first, second).stores)
+        yield Sites(first, *RegionPair(first, second).stores, receiver=second)
 
 
 @contextmanager

@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.messages.region_messages import BatchResponse
 from rucket.model.records import StreamPosition
 from rucket.model.setting_requests import Dependency
+from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import MergeEntities
+from rucket.state.job_controls import PAUSED
 from rucket.state.regions.entities import find_entity
 from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
@@ -28,6 +31,13 @@ async def local_dependency(context: ServiceContext, bucket_name: str) -> Depende
     with context.index.snapshot() as snapshot:
         position = StreamPosition(*applied_position(snapshot))
         return Dependency(last_removal_hlc(snapshot, bucket_name), position)
+
+
+async def report_dependency(context: ServiceContext, bucket_name: str) -> BatchResponse:
+    """Responds to a granting region. A paused region sends nothing, so no grant waits for it."""
+    dependency = await local_dependency(context, bucket_name)
+    is_paused = context.index.read(PAUSED[JobName.REGION_REPLICATION].exists)
+    return BatchResponse((), dependency=None if is_paused else dependency)
 
 
 async def store_requests(context: ServiceContext, batch: Batch) -> None:

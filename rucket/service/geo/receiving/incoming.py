@@ -43,7 +43,7 @@ from rucket.ports.index import Table, read_ahead
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
-from rucket.service.geo.permissions.dependencies import local_dependency, store_requests
+from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
 from rucket.service.geo.receiving.admission import admit_changes
@@ -132,7 +132,7 @@ class IncomingChanges:
         """
         context = self._context
         if batch.removals_in is not None:
-            return BatchResponse((), dependency=await local_dependency(context, batch.removals_in))
+            return await report_dependency(context, batch.removals_in)
         await store_requests(context, batch)
         await record_relayed_grants(context, batch)
         if batch.order is not None or batch.is_early:

@@ -122,6 +122,15 @@ async def test_a_grant_waits_for_the_removals_of_another_region(sites, grant, re
     assert all("open" in readable for readable in [await each.readable(key) for each in regions])
 
 
+async def test_no_grant_waits_for_a_region_whose_replication_is_paused(sites):
+    eu, us = await gateways(sites)
+    await eu.region.site.commit(pause_job, JobName.REGION_REPLICATION, is_paused=True)
+    await eu.do("DELETE /site/open")
+    await _publish(us)
+
+    assert await us.readable() == BOTH
+
+
 async def test_a_backlog_of_new_objects_delays_no_grant(sites):
     eu, us = await gateways(sites)
     await eu.do("PUT /site/new")
@@ -213,6 +222,17 @@ async def test_repeating_a_policy_does_not_confirm_a_grant_whose_deletions_were_
     await _publish(us)
     await meet(us, ap)
     assert [await each.readable() for each in (us, ap)] == [BOTH, BOTH]
+
+
+async def test_removing_a_region_whose_deletions_have_arrived_holds_no_grant(sites):
+    eu, us, ap = await gateways(sites, "eu", "us", "ap")
+    isolate(ap, eu, us)
+    await _publish(eu)
+    await us.region.site.send_changes(ap.region.site, [BucketChange("site")])
+    for survivor in (us, ap):
+        await remove(survivor.region, "eu")
+
+    assert await ap.readable() == BOTH
 
 
 async def test_a_grant_stays_pending_if_a_peer_returns_without_the_deletion(sites):

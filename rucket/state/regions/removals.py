@@ -31,7 +31,6 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     ChangeImportedVersion,
     ChangeObject,
-    CompleteMultipartUpload,
     DeleteBucket,
     DeleteObject,
     JoinRegions,
@@ -42,7 +41,7 @@ from rucket.state.commands import (
     RenameObject,
 )
 from rucket.state.notes import Note, unsigned
-from rucket.state.regions.causality import is_newer, version_vector_of
+from rucket.state.regions.causality import is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import (
     JOINED_REGION_NAME,
@@ -90,12 +89,26 @@ def as_replacement(
     return msgspec.structs.replace(metadata, history=VersionHistory(seen, history.changed))
 
 
+def record_replacement(
+    transaction: Transaction, bucket_name: str, metadata: ObjectMetadata
+) -> None:
+    """Stores the timestamp of a client's new version, if `as_replacement` has marked it."""
+    if metadata.history is not None and metadata.home_region in metadata.history.seen:
+        _store(transaction, bucket_name, metadata.hlc)
+
+
+def _store(transaction: Transaction, bucket_name: str, hlc: int) -> None:
+    if cluster_version(transaction) >= GUARANTEES_VERSION:
+        LAST_REMOVAL[bucket_name].store(transaction, hlc)
+        LATEST_REMOVAL.store(transaction, hlc)
+
+
 def record_removal(command: Command, hlc: int, transaction: Transaction) -> None:
     """Stores the timestamp of a command that has taken effect, if the command is a removal."""
+    if isinstance(command, PutObject):
+        return  # Writes call `record_replacement`, which need not read their row again.
     if bucket_name := _bucket_of_removal(command, transaction):
-        if cluster_version(transaction) >= GUARANTEES_VERSION:
-            LAST_REMOVAL[bucket_name].store(transaction, hlc)
-            LATEST_REMOVAL.store(transaction, hlc)
+        _store(transaction, bucket_name, hlc)
     elif (
         _follows_unrecorded_removals(command, hlc, transaction)
         and cluster_version(transaction) >= GUARANTEES_VERSION
@@ -106,9 +119,6 @@ def record_removal(command: Command, hlc: int, transaction: Transaction) -> None
 def _bucket_of_removal(command: Command, snapshot: Snapshot) -> str:
     """Returns the name of the bucket, or an empty string if the command is not a removal."""
     match command:
-        case PutObject() | CompleteMultipartUpload() if command.region:
-            new = find_object(snapshot, command.bucket_id, command.key)
-            is_removal = new is not None and command.region in version_vector_of(new)
         case DeleteObject() | RenameObject():
             is_removal = bool(command.region)
         case ChangeObject() if command.region:

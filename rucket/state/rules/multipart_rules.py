@@ -18,6 +18,7 @@ from rucket.state.buckets.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO
 from rucket.state.buckets.quota_counters import part_sizes, with_upload_bytes
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, part_growth, quota_refusal
+from rucket.state.regions.removals import record_replacement
 from rucket.state.rows import (
     COMPLETED_UPLOAD,
     CONTENT,
@@ -140,6 +141,7 @@ def complete_upload(
     place, new = (command.bucket_id, command.key), (metadata, command.content)
     if refusal := write_newest(transaction, place, current, new, to_acquire, statistics, removal):
         return refusal
+    record_replacement(transaction, command.bucket_name, metadata)
     transaction.delete_range(Table.PARTS, *parts_range(command.upload_id))
     removal.release_content(to_release, command.upload_id)
     parts_bytes = sum(part.size_bytes for part, _ in parts.values())

@@ -36,7 +36,7 @@ from rucket.state.regions.causality import (
     with_causal_history,
     with_change_timestamps,
 )
-from rucket.state.regions.removals import as_replacement
+from rucket.state.regions.removals import as_replacement, record_replacement
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
@@ -139,6 +139,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     place, new = (command.bucket_id, command.key), (metadata, content)
     if refusal := write_newest(transaction, place, current, new, content, statistics, removal):
         return refusal
+    record_replacement(transaction, command.bucket_name, metadata)
     return Committed(
         hlc,
         version_id=command.commit_id,

@@ -44,6 +44,7 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         us_s3.put_object(Bucket="bucket", Key="deleted", Body=b"x")
         wait_until(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
         assert _keys(ap_s3) == ["deleted"]
+        assert "The stored data was not read" in _geo(us, "verify").stderr
 
         ap.stop()
         us_s3.put_object(Bucket="bucket", Key="large", Body=large)

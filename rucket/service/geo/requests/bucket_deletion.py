@@ -13,10 +13,16 @@ stream, so a backlog in other buckets does not delay them.
 from __future__ import annotations
 
 import enum
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import BucketNotEmpty, CommitUnknownError, ServiceUnavailable
+from rucket.model.errors import (
+    BucketNotEmpty,
+    CommitUnknownError,
+    OperatingError,
+    ServiceUnavailable,
+)
 from rucket.model.messages.key_messages import (
     OBJECTS_PER_REQUEST_MAX,
     BucketDeletion,
@@ -24,12 +30,20 @@ from rucket.model.messages.key_messages import (
     KeyRequest,
     ObjectRef,
 )
-from rucket.model.messages.region_messages import Batch, SentBucket, SentRemoval, SentVersion
+from rucket.model.messages.region_messages import (
+    Batch,
+    Result,
+    SentBucket,
+    SentRemoval,
+    SentVersion,
+)
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table, read_ahead
+from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.progress.watermarks import replicated_by_all
 from rucket.service.geo.receiving.incoming import IncomingChanges
-from rucket.service.geo.sending.delivery import RETRY_PAUSE_S
+from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S
+from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
 from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.service.region_support import are_guarantees_in_force
 from rucket.state.changes import RemovalChange
@@ -119,7 +133,7 @@ class BucketDeleter:
             )
         return outcome
 
-    async def respond(self, request: KeyRequest) -> KeyReply:
+    async def respond(self, request: KeyRequest, results: tuple[Result, ...]) -> KeyReply:
         """Responds to a request with a `BucketDeletion`, whose tombstones have been merged."""
         context, name, deletion = self._context, request.bucket_name, request.deletion
         assert deletion is not None, "the request belongs to the deletion of a bucket"
@@ -141,7 +155,7 @@ class BucketDeleter:
         state, versions = await context.index.query(read)
         removals = await self._encode(await context.index.query(_removals, name, request.objects))
         batch = Batch(context.settings.region, (state,) if state else (), (*removals, *versions))
-        return KeyReply((), batch, len(request.objects), "")
+        return KeyReply(results, batch, len(request.objects), "")
 
     async def _check_empty(self, bucket: BucketInfo) -> Rejected | None:
         """Returns a refusal unless every version in the reachable regions has been deleted."""
@@ -150,18 +164,18 @@ class BucketDeleter:
         local, remote = await index.query(_some_versions, bucket), list[SentVersion]()
         while True:
             asked = [*dict.fromkeys(map(_ref_of, local + remote))][:OBJECTS_PER_REQUEST_MAX]
-            listings = await self._exchange_tombstones(bucket, asked)
+            listings, postponed_keys = await self._exchange_tombstones(bucket, asked)
             local = await index.query(_some_versions, bucket)
             remote = [each for listing in listings for each in listing]
             undeleted = await index.query(_undeleted, bucket.name, local + remote)
-            if not {*undeleted}.isdisjoint(asked):
+            if not {ref for ref in undeleted if ref.key not in postponed_keys}.isdisjoint(asked):
                 return _not_empty(bucket)
-            if (
-                not undeleted
-                and not local
-                and all(len(it) < _LISTED_VERSIONS_MAX for it in listings)
-            ):
-                return None
+            is_complete = all(len(listing) < _LISTED_VERSIONS_MAX for listing in listings)
+            if is_complete and not local and not undeleted:
+                # The remaining tombstones travel with the deletion, unless a peer may refuse them.
+                changes = await index.query(_removals, bucket.name, [*map(_ref_of, remote)])
+                if not any(each.awaited for each in await self._encode(changes)):
+                    return None
             if context.clock.monotonic_s() >= deadline_s:
                 return _STILL_DELETING
             if {*map(_ref_of, local + remote)} <= {*asked}:
@@ -169,22 +183,39 @@ class BucketDeleter:
 
     async def _exchange_tombstones(
         self, bucket: BucketInfo, refs: Sequence[ObjectRef]
-    ) -> list[list[SentVersion]]:
-        """Returns some of the versions that remain in each reachable region."""
-        removals = await self._encode(await self._context.index.query(_removals, bucket.name, refs))
-        request = self._request(bucket, removals, refs)
+    ) -> tuple[list[list[SentVersion]], set[str]]:
+        """Exchanges the tombstones of some versions with the reachable regions.
 
-        async def exchange(peer: Peer) -> Batch | None:
+        Returns:
+            Some of the versions that remain in each of those regions, and the keys whose
+            tombstones this region cannot merge yet.
+        """
+        changes = await self._context.index.query(_removals, bucket.name, refs)
+        request = self._request(bucket, await self._encode(changes), refs)
+
+        async def exchange(peer: Peer) -> KeyReply | None:
             reply = await peer.ask(peer.region.read_keys, request)
-            return None if reply is None else reply.batch
+            if reply is not None and Result.NEEDS_REPLACEMENT in reply.results:
+                await self._send_moved_objects(peer, changes)
+            return reply
 
         replies = await ask_reachable(self._context, self._peers, exchange)
-        listings = []
-        for batch in filter(None, replies.values()):
+        listings, postponed_keys = [], set()
+        for batch in (reply.batch for reply in replies.values() if reply is not None):
             if received := tuple(each for each in batch.changes if isinstance(each, SentRemoval)):
-                await self._incoming.apply(Batch(batch.region, (), received))
+                response = await self._incoming.apply(Batch(batch.region, (), received))
+                results = zip(received, response.results, strict=True)
+                postponed_keys |= {each.key for each, result in results if result not in MERGED}
             listings.append([each for each in batch.changes if isinstance(each, SentVersion)])
-        return listings
+        return listings, postponed_keys
+
+    async def _send_moved_objects(self, peer: Peer, changes: Sequence[RemovalChange]) -> None:
+        """Sends the objects that were moved out of the bucket, which a peer needs first."""
+        region, index = self._context.settings.region, self._context.index
+        links = links_of(changes)
+        delivery = require_replacements(region, index, self._outgoing, peer, links, is_scan=True)
+        with suppress(TimeoutError, OperatingError):  # The peer then still lists the versions.
+            await peer.messages.within(RESPONSE_TIMEOUT_S, delivery)
 
     async def _deliver(self, bucket: BucketInfo, deleted_hlc: int, peer: Peer) -> _Delivery:
         context = self._context

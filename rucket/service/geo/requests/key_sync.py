@@ -269,7 +269,7 @@ class KeySync:
             return await context.index.query(read_histories, context.settings.region, request)
         results = tuple(result for _, result in await self._merge(request.batch))
         if request.deletion is not None:
-            return await self.bucket_deleter.respond(request)
+            return await self.bucket_deleter.respond(request, results)
         changes: list[Change] = []
         ends = []
 

@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 
 from rucket.service.geo.comparison.reports import ResolveRequest
+from rucket.service.geo.requests import conflict_erasure
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck
@@ -499,6 +500,16 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             geo._Restore,
         ),
         (
+            "POST /_geo/conflicts/erase",
+            (
+                "Erases the hidden versions of a bucket or key in all regions that respond, except "
+                "for locked versions. Returns the `state` and the counts of each of the `regions`. "
+                "A region that has `failed` may still hold its versions. While `next_after` is not "
+                "empty, repeat the request with that value as `after`."
+            ),
+            conflict_erasure.Erasure,
+        ),
+        (
             "GET /_geo/buckets/{name}",
             (
                 "Returns the bucket's [multi-region "
@@ -510,7 +521,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "PUT /_geo/buckets/{name}",
             (
                 "Updates the bucket's multi-region settings. The body has three optional string "
-                "fields: `home_region`, `consistency` and `reads`."
+                "fields: `home_region`, `consistency` and `reads`. The response lists the "
+                "`unaware_regions`, which have not confirmed the change."
             ),
             None,
         ),

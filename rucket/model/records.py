@@ -481,6 +481,20 @@ class AgreedPlacement(Record, frozen=True):
     by_node: dict[str, PlacementChoice] = {}
 
 
+class LastChanges(Record, frozen=True):
+    """The attributes of a deleted version, in case a lock brings the version back.
+
+    Attributes:
+        changed: the time of the last change to ``tags`` and ``acl``. An attribute that is not
+            listed here has no value.
+    """
+
+    version: VersionName
+    changed: dict[str, Hlc]
+    tags: dict[str, str]
+    acl: bytes | None
+
+
 class Tombstone(Record, frozen=True):
     """Records a deletion, so that a delayed replication message cannot undo it.
 
@@ -491,6 +505,7 @@ class Tombstone(Record, frozen=True):
         owner_id: the bucket's owner. The tombstone does not apply to another owner's bucket of the
             same name. An empty value matches any owner.
         move: set if the version was moved or renamed.
+        last_changes: set if the tags or the ACL had been changed. Requires cluster version 9.
     """
 
     hlc: Hlc
@@ -499,6 +514,7 @@ class Tombstone(Record, frozen=True):
     noted_hlc: Hlc = 0
     owner_id: str = ""
     move: Move | None = None
+    last_changes: LastChanges | None = None
 
 
 class Conflict(Record, frozen=True):

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
+    from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
     from rucket.model.messages.key_messages import (
         ConditionalWrite,
         KeyReply,
@@ -130,6 +131,13 @@ class PeerRegion(Protocol):
 
     def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         """Commits a conditional write.
+
+        Returns None if the peer region's release does not support this request.
+        """
+        ...
+
+    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
+        """Erases one page of hidden conflicts.
 
         Returns None if the peer region's release does not support this request.
         """

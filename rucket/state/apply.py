@@ -101,6 +101,7 @@ from rucket.state.rules import (
 from rucket.state.rules.abandoned_blobs import abandon_blobs, late_commit_refusal
 from rucket.state.versions import tombstones
 from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS, Removal
+from rucket.state.versions.home_leases import lease_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -132,8 +133,10 @@ def apply_entries(
         is_noop = outcome is not None
         if outcome is None:
             removal = Removal(entry.hlc, rows, REMOVAL_LIMITS[entry.payload[0]])
-            outcome = late_commit_refusal(command, rows) or encryption_rules.key_refusal(
-                command, rows
+            outcome = (
+                late_commit_refusal(command, rows)
+                or encryption_rules.key_refusal(command, rows)
+                or lease_refusal(command, entry.hlc, rows)
             )
             if outcome is None:
                 outcome = apply_command(command, entry.hlc, rows, removal)

@@ -50,7 +50,9 @@ from rucket.state.rows import (
 )
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.rules.user_commands import needs_resend
+from rucket.state.versions.blind_deletions import may_delete_blindly
 from rucket.state.versions.expirations import marker_name
+from rucket.state.versions.late_versioning import derived_marker, preserved_here
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.moves import move_of_rename
 from rucket.state.versions.object_versions import find_version, name_of
@@ -238,30 +240,58 @@ def should_replicate(snapshot: Snapshot, command: Command) -> bool:
     return msgspec.structs.replace(local, bucket=bucket) != remote
 
 
-def returned_changes(snapshot: Snapshot, command: Command) -> tuple[Change, ...]:
-    """Returns the version that a lock has kept from another region's deletion or overwrite.
+def idle_changes(snapshot: Snapshot, command: Command, hlc: int) -> tuple[Change, ...]:
+    """Returns the changes to replicate for a command that is recorded as having no effect."""
+    is_blind = isinstance(command, DeleteObject) and may_delete_blindly(snapshot, command)
+    return changes_of(command, hlc) if is_blind else ()
 
-    The other regions may have dropped the version, so it is sent again. Such a command is usually
-    recorded as having no effect.
+
+def returned_changes(snapshot: Snapshot, command: Command) -> tuple[Change, ...]:
+    """Returns the versions that a merge has kept or derived, and that other regions may lack.
+
+    Such a command is often recorded as having no effect.
     """
-    if isinstance(command, MergeRemoval):
-        name = command.version
-    elif isinstance(command, MergeVersion) and command.metadata.is_null_version:
-        name = NULL_VERSION
-    else:
+    if not isinstance(command, MergeRemoval | MergeVersion):
         return ()
     statistics = find_statistics(snapshot, command.bucket_id)
     if statistics is None or not statistics.versioning:
-        return ()  # Object Lock needs versioning.
+        return ()  # Object Lock needs versioning too.
+    location = command.bucket_id, command.bucket_name, command.key
+    names = [*_kept_by_lock(snapshot, command), *_kept_by_versioning(snapshot, command)]
+    return tuple(VersionChange(*location, name) for name in names)
+
+
+def _kept_by_versioning(
+    snapshot: Snapshot, command: MergeRemoval | MergeVersion
+) -> list[VersionName]:
+    """Returns the results of `rucket.state.versions.late_versioning`."""
+    place = command.bucket_name, command.key
+    if isinstance(command, MergeVersion) and command.metadata.is_null_version:
+        return preserved_here(snapshot, *place, name_of(command.metadata))
+    if isinstance(command, MergeRemoval) and command.version != NULL_VERSION:
+        return []
+    is_removal = isinstance(command, MergeRemoval)
+    names = preserved_here(snapshot, *place, NULL_VERSION) if is_removal else []
+    marker = derived_marker(snapshot, *place)
+    if marker is None or (isinstance(command, MergeVersion) and command.metadata.hlc >= marker.hlc):
+        return names
+    is_stored = find_version(snapshot, command.bucket_id, command.key, name_of(marker)) is not None
+    return [*names, name_of(marker)] if is_stored else names
+
+
+def _kept_by_lock(snapshot: Snapshot, command: MergeRemoval | MergeVersion) -> list[VersionName]:
+    """Returns the version that a lock has kept from another region's deletion or overwrite."""
+    if isinstance(command, MergeVersion) and not command.metadata.is_null_version:
+        return []
+    name = command.version if isinstance(command, MergeRemoval) else NULL_VERSION
     found = find_version(snapshot, command.bucket_id, command.key, name)
     if found is None or not has_locks(found[0]):
-        return ()
+        return []
     if isinstance(command, MergeVersion):
         is_kept = is_newer(command.metadata, found[0])
     else:
         is_kept = defeats_deletion(snapshot, command.bucket_name, command.key, found[0])
-    location = command.bucket_id, command.bucket_name, command.key
-    return (VersionChange(*location, name_of(found[0])),) if is_kept else ()
+    return [name_of(found[0])] if is_kept else []
 
 
 def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:

@@ -128,6 +128,22 @@ class Expiration(Record, frozen=True):
     marker_has_id: bool = False
 
 
+class HomeLease(Record, frozen=True):
+    """Restricts a conditional write to the time in which its region is the bucket's home.
+
+    Requires cluster version 9.
+
+    Attributes:
+        placement_hlc: The last change to the bucket's multi-region settings. A later change ends
+            the lease.
+        until_ms: The latest timestamp that the write may have, or 0 for no limit.
+    """
+
+    bucket_name: str
+    placement_hlc: Hlc
+    until_ms: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
 class CreateBucket(Record, frozen=True, tag=1):
     """Creates a bucket. Has no effect if the same owner already has the bucket.
 
@@ -185,6 +201,7 @@ class PutObject(Record, frozen=True, tag=3):
     blobs_begun_hlc: int = 0
     authorization_epoch: int = 0
     moved_from: tuple[str, VersionName] | None = None
+    home_lease: HomeLease | None = None
 
 
 class DeleteObject(Record, frozen=True, tag=4):
@@ -216,6 +233,7 @@ class DeleteObject(Record, frozen=True, tag=4):
     region: str = ""
     expiration: Expiration | None = None
     move: Move | None = None
+    home_lease: HomeLease | None = None
 
 
 class CreateMultipartUpload(Record, frozen=True, tag=5):
@@ -271,6 +289,7 @@ class CompleteMultipartUpload(Record, frozen=True, tag=7):
     bucket_name: str = ""
     versioning: str = ""
     region: str = ""
+    home_lease: HomeLease | None = None
 
 
 class AbortMultipartUpload(Record, frozen=True, tag=8):
@@ -451,6 +470,7 @@ class RenameObject(Record, frozen=True, tag=20):
     etag: str
     owner_id: str
     region: str = ""
+    home_lease: HomeLease | None = None
 
 
 class ChangeClusterNode(Record, frozen=True, tag=21):

@@ -26,6 +26,7 @@ from rucket.cli.geo.comparison import (
     resolve,
     verify,
 )
+from rucket.cli.geo.erasure import ERASE_EPILOG, erase
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import ConfirmedOption
 
@@ -79,6 +80,7 @@ def status(common: CommonOptions) -> None:
         "region": region,
         "joined": joined,
         "conflicts": str(response["conflict_count"] or ""),
+        "hidden data": _hidden_data(response),
         "pending grants": str(response.get("pending_grants") or ""),
     }
     print_fields(fields)
@@ -100,6 +102,16 @@ def status(common: CommonOptions) -> None:
             typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
         elif reason := region.get("comparison", {}).get("reason"):
             typer.echo(f"\ncomparison with {region['name']}: {one_line(reason)}")
+
+
+def _hidden_data(response: dict[str, Any]) -> str:
+    if not response["conflict_count"]:
+        return ""
+    size_bytes = response.get("hidden_bytes")  # Earlier releases do not report hidden data.
+    if size_bytes is None:
+        return "unknown"
+    prefix = "" if response["is_conflict_count_exact"] else "at least "
+    return f"{prefix}{size_bytes:,} bytes"
 
 
 def _permissions(peer: dict[str, Any]) -> str:
@@ -215,6 +227,9 @@ def restore(
     typer.echo(f"{bucket}/{key} has been restored")
 
 
+app.command(epilog=ERASE_EPILOG)(erase)
+
+
 @app.command(epilog=_BUCKET_EPILOG)
 def bucket(
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
@@ -238,13 +253,28 @@ def bucket(
     *,
     common: CommonOptions,
 ) -> None:
-    """Show or change a bucket's home region, consistency level and read routing."""
+    """Show or change a bucket's home region, consistency level and read routing.
+
+    With `--consistency Global`, the command fails unless every region has confirmed the change.
+    """
     client = common.connect()
     change = without_none(home_region=home, consistency=consistency, reads=reads)
     if change:
         response = client.request("PUT", "buckets", name, body=change, prefix=PREFIX)
     else:
         response = client.request("GET", "buckets", name, prefix=PREFIX)
-    exit_if_json(response, common.output)
-    names = ("bucket", "home region", "consistency", "reads")
-    print_fields({name: response[name.replace(" ", "_")] for name in names})
+    if common.output is Format.JSON:
+        print_json(response)
+    else:
+        names = ("bucket", "home region", "consistency", "reads")
+        print_fields({name: response[name.replace(" ", "_")] for name in names})
+    if unaware := response.get("unaware_regions"):
+        typer.echo(
+            f"the change is stored, but these regions may still follow the old settings: "
+            f"{', '.join(unaware)}. They receive the change when they are reachable again. Repeat "
+            "this command to check",
+            err=True,
+        )
+        # An unaware region lets a second conditional write succeed. A new home region is safe.
+        if consistency == "Global":
+            raise typer.Exit(1)

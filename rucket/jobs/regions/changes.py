@@ -13,6 +13,7 @@ from rucket.state.changes import (
     changes_of,
     find_changed_bucket,
     has_renamed_bucket,
+    idle_changes,
     returned_changes,
     should_replicate,
 )
@@ -88,6 +89,8 @@ def read_changes(
             if returned := returned_changes(snapshot, command):
                 by_record.append((entry.hlc, returned))
             if entry.sequence_number in idle:
+                if blind := idle_changes(snapshot, command, entry.hlc):
+                    by_record.append((entry.hlc, blind))
                 continue
             if should_replicate(snapshot, command):
                 by_record.append((entry.hlc, changes_of(command, entry.hlc)))

@@ -267,6 +267,8 @@ class ChangeQueue(Generic[M]):
             self.ahead_ms = response.ahead_ms
             self._postpone(items)
             return False
+        if response is not None and response.ahead_ms:  # The receiver has waited for its clock.
+            self._ports.observer.waits(self._ports.other.name)
         for unreadable in sent.unreadable:
             self._skip(unreadable.version)
         for index, result in enumerate(results):

@@ -17,6 +17,7 @@ from typing_extensions import override
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareReply
+from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
 from rucket.model.messages.key_messages import KeyReply, WriteDecision
 from rucket.model.messages.region_messages import (
     MESSAGE_SIZE_BYTES_MAX,
@@ -113,6 +114,10 @@ class RegionClient(PeerRegion):
     def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         # A repeated write has the same commit ID, so the region commits it only once.
         return self._request_if_supported("/writes", write, WriteDecision)
+
+    @override
+    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
+        return self._request_if_supported("/conflicts", request, ErasureReply)
 
     @override
     def compare(self, request: CompareRequest) -> CompareReply | None:

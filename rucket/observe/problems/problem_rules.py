@@ -51,6 +51,7 @@ _HOUR: Final = 60 * _MINUTE
 _CRITICAL: Final = Severity.CRITICAL
 _WARNING: Final = Severity.WARNING
 _CLOCK_DEVIATION_S_MAX: Final = 0.5
+_REGION_CLOCK_AHEAD_S_MIN: Final = 0.01
 
 _HELD: Final = "rucket_job_held_seconds"
 ROUTINE_HOLDS: Final = (
@@ -457,7 +458,8 @@ RULES: Final = (
         _WARNING,
         5 * _MINUTE,
         both(
-            above("rucket_hlc_ahead_seconds", _CLOCK_DEVIATION_S_MAX),
+            # The gauge includes network delay. A wait proves that a change came from the future.
+            above("rucket_hlc_ahead_seconds", _REGION_CLOCK_AHEAD_S_MIN),
             increased("rucket_hlc_waits_total", 10 * _MINUTE),
         ),
         "This region's clock is ahead of the clock in region {region}",

@@ -49,7 +49,8 @@ It matches both ``*`` and the resource ARN used in MinIO policies.
 BUCKET_ADMIN_ACTIONS: Final = frozenset(
     f"admin:{name}".lower()
     for name in """
-    ChangeBucketOwner GetBucketCompatibility GetBucketPlacement GetBucketQuota GetObjectLocation
+    ChangeBucketOwner EraseConflicts
+    GetBucketCompatibility GetBucketPlacement GetBucketQuota GetObjectLocation
     GetReplicationStatus IgnoreBucketAcls ImportObjects ListConflicts ResolveRegionGaps
     RestoreConflict RetryReplication SetBucketCompatibility SetBucketPlacement SetBucketQuota
     """.split()

@@ -40,6 +40,9 @@ class RegisterKind(enum.StrEnum):
     USER_REMOVAL = "user-removal"
     """Records when a user was deleted, by canonical ID. Retained even if the name is reused."""
 
+    PROTECTION = "protection"
+    """Records when this region itself last enabled versioning or Object Lock. Never replicated."""
+
     USER_CLASH = "user-clash"
     """A user name conflict. Records the new name of the user that was created later."""
 

@@ -27,6 +27,7 @@ from rucket.state.rows import (
     put_statistics,
 )
 from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.versions.late_versioning import protect_held_versions
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
@@ -119,6 +120,8 @@ def put_configuration(
         sync_quota_counters(configured, transaction)
     elif command.configuration == IMPORT:
         sync_import_flag(configured, transaction)
+    elif command.configuration == OBJECT_LOCK:
+        protect_held_versions(transaction, command.region, bucket.name, hlc)
     register = RegisterKind.DOCUMENT, command.bucket_name, command.configuration
     record_change(transaction, command.region, hlc, register)
     return Committed(hlc)
@@ -161,4 +164,6 @@ def put_versioning(command: PutBucketVersioning, hlc: int, transaction: Transact
         msgspec.structs.replace(statistics, versioning=command.versioning),
     )
     record_change(transaction, command.region, hlc, (RegisterKind.VERSIONING, command.bucket_name))
+    if command.versioning == VERSIONING_ENABLED:
+        protect_held_versions(transaction, command.region, bucket.name, hlc)
     return Committed(hlc)

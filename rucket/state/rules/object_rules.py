@@ -20,7 +20,11 @@ from rucket.model.errors import (
     NoSuchVersion,
     PreconditionFailed,
 )
-from rucket.model.feature_versions import RELEASED_HOLDS_VERSION, TAG_TIMES_VERSION
+from rucket.model.feature_versions import (
+    GUARANTEES_VERSION,
+    RELEASED_HOLDS_VERSION,
+    TAG_TIMES_VERSION,
+)
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
@@ -38,7 +42,9 @@ from rucket.state.regions.causality import (
 )
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
+from rucket.state.versions.blind_deletions import record_blind_deletion
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
+from rucket.state.versions.late_versioning import with_known_suspension
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.moves import move_of_rename
 from rucket.state.versions.null_versions import Location, uncover
@@ -52,6 +58,7 @@ from rucket.state.versions.object_versions import (
 )
 from rucket.state.versions.references import acquire, may_be_referenced
 from rucket.state.versions.revisions import is_revision_of
+from rucket.state.versions.tombstone_merging import UNVERSIONED
 from rucket.state.versions.tombstones import record_deletion
 from rucket.state.versions.version_removal import (
     Mirror,
@@ -170,9 +177,11 @@ def add_causal_history(
     The history of a new null version is based on the null version that it replaces, because a
     writer that has seen the current version may not have seen an older null version.
     """
-    if command.region and metadata.is_null_version and statistics.versioning:
-        current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-    return with_causal_history(command.region, metadata, current[0] if current else None)
+    if not (command.region and metadata.is_null_version and statistics.versioning):
+        return with_causal_history(command.region, metadata, current[0] if current else None)
+    null = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
+    metadata = with_causal_history(command.region, metadata, null[0] if null else None)
+    return with_known_suspension(transaction, command.bucket_name, metadata)
 
 
 def delete_object(
@@ -205,6 +214,7 @@ def delete_object(
     if removed is None and command.condition.if_match is not None:
         return Rejected(NoSuchKey.code, details={"Key": key})
     if removed is None:
+        record_blind_deletion(command, hlc, transaction)
         return Committed(hlc)
     metadata = removed[0]
     request = Request(lock_clock_ms(hlc, command.asked_at_ms), command.bypasses_governance)
@@ -215,6 +225,7 @@ def delete_object(
         return refusal
     removal.release_content(removed[1], metadata.version_id)
     location = Location(bucket_id, command.bucket_name, key)
+    is_unversioned_expiration = is_expiration and not statistics.versioning
     _record_removal(
         command.region,
         hlc,
@@ -223,6 +234,7 @@ def delete_object(
         transaction,
         request,
         is_expiration=is_expiration,
+        names_version=command.version is not None and not is_unversioned_expiration,
         move=command.move,
     )
     if command.region and metadata.is_null_version and has_locks(metadata):
@@ -247,6 +259,7 @@ def _record_removal(
     grounds: Request | Overwrite,
     *,
     is_expiration: bool = False,
+    names_version: bool = False,
     move: Move | None = None,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
@@ -259,6 +272,9 @@ def _record_removal(
             # This tombstone deletes every null version up to its timestamp. See `deletion_hlc`.
             seen = {**tombstone.seen, region: hlc}
             tombstone = msgspec.structs.replace(tombstone, hlc=removed.hlc, seen=seen)
+        if not names_version and cluster_version(transaction) >= GUARANTEES_VERSION:
+            seen = {**tombstone.seen, UNVERSIONED: tombstone.hlc}
+            tombstone = msgspec.structs.replace(tombstone, seen=seen)
         record_deletion(transaction, location, removed, tombstone, grounds)
 
 

@@ -10,6 +10,8 @@ The result is the same regardless of the order, delay or duplication of messages
   version, the conflict keeps it as a hidden version.
 - Each mutable attribute is merged separately, and its latest change wins. A change to a lock
   overrides only the locks that its region had seen.
+- A region that did not know that versioning was enabled destroys no version that it protects
+  (`rucket.state.versions.late_versioning`).
 
 A log entry's timestamp must be greater than every timestamp that the entry carries, so that later
 local writes win. A version that is ahead of this region's clock must therefore be sent again later.
@@ -22,7 +24,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.records import NULL_VERSION, VersionHistory
+from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.causality import (
     REPLICATED_MUTABLE_ATTRIBUTES,
@@ -36,6 +40,7 @@ from rucket.state.regions.returned_versions import record_if_returned
 from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.versions.late_versioning import add_derived_marker
 from rucket.state.versions.lock_history import (
     has_locks,
     lock_history,
@@ -47,7 +52,7 @@ from rucket.state.versions.null_versions import (
     contest,
     displace,
     hide,
-    keep_hidden,
+    keep_if_needed,
     should_reappear,
     uncover,
 )
@@ -58,6 +63,7 @@ from rucket.state.versions.object_versions import (
     newest_version,
 )
 from rucket.state.versions.references import acquire, may_be_referenced
+from rucket.state.versions.tombstone_merging import BLIND, as_last_changed
 from rucket.state.versions.tombstones import (
     applies_to_bucket,
     defeats_deletion,
@@ -97,7 +103,7 @@ def merge_version(
     if newest_timestamp(new) >= hlc or (needs_versions and not statistics.versioning):
         return Conflicted()
     location = Location(command.bucket_id, command.bucket_name, command.key)
-    need = merge_need_of(transaction, location, new)
+    need = merge_need_of(transaction, location, new, is_hidden=command.winner is not None)
     if need is MergeNeed.CHANGES:
         _merge_attributes(transaction, location, new, removal)
     if need is not MergeNeed.ALL:
@@ -110,6 +116,8 @@ def merge_version(
     if command.winner is None:
         _insert(transaction, location, (new, command.content), removal)
         record_if_returned(transaction, new, hlc)
+        if not new.is_null_version:
+            add_derived_marker(transaction, location, hlc)
     else:
         hide(transaction, location, (new, command.content), command.winner, removal)
         if has_locks(new) or command.winner.hlc < new.hlc:
@@ -135,11 +143,16 @@ class MergeNeed(enum.Enum):
 
 
 def merge_need_of(
-    snapshot: Snapshot, location: tuple[int, str, str], new: ObjectMetadata
+    snapshot: Snapshot,
+    location: tuple[int, str, str],
+    new: ObjectMetadata,
+    *,
+    is_hidden: bool = False,
 ) -> MergeNeed:
     """Returns which parts of a version are missing locally.
 
-    `location` is the bucket ID, the bucket name and the key.
+    `location` is the bucket ID, the bucket name and the key. `is_hidden` is set if the sender keeps
+    the version as a hidden conflict.
     """
     bucket_id, bucket_name, key = location
     found = find_version(snapshot, bucket_id, key, name_of(new))
@@ -158,6 +171,9 @@ def merge_need_of(
     if not new.is_null_version:
         tombstone = find_tombstone(snapshot, bucket_name, key, name_of(new))
         return MergeNeed.ALL if tombstone is None else MergeNeed.NOTHING
+    if is_hidden and cluster_version(snapshot) >= GUARANTEES_VERSION:
+        # A later change may have seen a version that the winner of its conflict had not seen.
+        return MergeNeed.ALL
     tombstone = find_tombstone(snapshot, bucket_name, key)
     if tombstone is not None and tombstone.hlc >= new.hlc:
         lost_conflict = not had_seen(tombstone, new) and not new.is_delete_marker
@@ -265,12 +281,15 @@ def merge_removal(
     tombstone = merge_tombstone(transaction, location.by_name, command.version, known, received)
     if tombstone is None:
         return Committed(hlc, existed=True)
-    found = None
-    if find_statistics(transaction, command.bucket_id) is not None:
+    found, is_null = None, command.version == NULL_VERSION
+    if (statistics := find_statistics(transaction, command.bucket_id)) is not None:
+        if is_null and statistics.versioning:
+            add_derived_marker(transaction, location, hlc)
         found = find_version(transaction, *location.by_id, command.version)
-    if found is None or (command.version == NULL_VERSION and found[0].hlc > tombstone.hlc):
-        return Committed(hlc, existed=known is not None and known.hlc >= received.hlc)
-    is_null = command.version == NULL_VERSION
+    if found is None or (is_null and found[0].hlc > tombstone.hlc):
+        # A deletion that has found nothing in either region produces no event.
+        is_idle = BLIND in received.seen and cluster_version(transaction) >= GUARANTEES_VERSION
+        return Committed(hlc, existed=is_idle or (known is not None and known.hlc >= received.hlc))
     is_deleted = _delete(transaction, location, found, tombstone, removal, is_null=is_null)
     return Committed(hlc, existed=not is_deleted)
 
@@ -287,14 +306,27 @@ def _delete(
     """Applies a tombstone to the version that it covers. Returns False if a lock defeats it."""
     metadata, content = version
     if revise_version(transaction, location.by_id, version, None, tombstone) is not None:
+        metadata = _with_last_changes(transaction, metadata, tombstone)
+        if metadata != version[0]:
+            revise_version(transaction, location.by_id, version, metadata, Merge())
         record_survival(transaction, location.by_name, metadata, removal.hlc)
         return False
-    if is_null and not had_seen(tombstone, metadata):
-        keep_hidden(transaction, location, version, NULL_VERSION, removal.hlc)
+    if is_null:
+        keep_if_needed(transaction, location, version, tombstone, removal.hlc)
     removal.release_content(content, metadata.version_id)
     if is_null and has_locks(metadata):
         uncover(transaction, location, removal)
     return True
+
+
+def _with_last_changes(
+    snapshot: Snapshot, survivor: ObjectMetadata, tombstone: Tombstone
+) -> ObjectMetadata:
+    """Adds the changes that only the deleting region had to a version that a lock has kept."""
+    deleted = as_last_changed(survivor, tombstone)
+    if deleted is None or cluster_version(snapshot) < GUARANTEES_VERSION:
+        return survivor
+    return merged_attributes(snapshot, survivor, deleted)
 
 
 def merged_attributes(

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.records import NULL_VERSION
+from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.ports.index import Table
 from rucket.state.regions.causality import had_seen, is_newer
 from rucket.state.rows import CONFLICT, prefix_end
+from rucket.state.versions.late_versioning import preserved_from
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.object_versions import find_version, insert_version, name_of
 from rucket.state.versions.references import acquire
@@ -79,8 +80,10 @@ def contest(transaction: Transaction, location: Location, new: Version, removal:
         return False
     is_lock_win = is_newer(old[0], new[0])
     is_locked = has_locks(old[0]) and checks_removals(transaction)
-    if is_lock_win or is_locked or not had_seen(new[0], old[0]):
+    if is_lock_win or is_locked:
         keep_hidden(transaction, location, old, name_of(new[0]), removal.hlc)
+    else:
+        keep_if_needed(transaction, location, old, new[0], removal.hlc)
     if is_lock_win:
         record_survival(transaction, location.by_name, new[0], removal.hlc)
     displace(transaction, location, old, removal)
@@ -115,6 +118,20 @@ def keep_hidden(
     if not old[0].is_delete_marker:
         acquire(old[1], transaction)
         record_conflict(transaction, location.by_name, old, winner, hlc, is_hidden=True)
+
+
+def keep_if_needed(
+    transaction: Transaction,
+    location: Location,
+    old: Version,
+    change: ObjectMetadata | Tombstone,
+    hlc: int,
+) -> None:
+    """Saves a null version that a change replaces, unless its writer meant to destroy it."""
+    winner = NULL_VERSION if isinstance(change, Tombstone) else name_of(change)
+    preserved = preserved_from(transaction, location.bucket_name, old[0], change, hlc)
+    if preserved is not None or not had_seen(change, old[0]):
+        keep_hidden(transaction, location, (preserved or old[0], old[1]), winner, hlc)
 
 
 def should_reappear(snapshot: Snapshot, location: Location, conflict: Conflict) -> bool:

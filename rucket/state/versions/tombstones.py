@@ -17,7 +17,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import FOREIGN_TOMBSTONES_VERSION, MOVES_VERSION
+from rucket.model.feature_versions import (
+    FOREIGN_TOMBSTONES_VERSION,
+    GUARANTEES_VERSION,
+    MOVES_VERSION,
+)
 from rucket.model.hlc import physical_ms_of
 from rucket.model.records import NULL_VERSION, Conflict, Content, VersionName
 from rucket.ports.index import Table
@@ -32,8 +36,13 @@ from rucket.state.rows import (
     ordered,
     prefix_end,
 )
-from rucket.state.versions.lock_history import may_have_locks, merged_tombstones, with_terms
+from rucket.state.versions.lock_history import may_have_locks, with_terms
 from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstone_merging import (
+    combined,
+    last_changes_of,
+    with_earlier_knowledge,
+)
 from rucket.state.versions.version_removal import (
     Overwrite,
     checks_removals,
@@ -109,7 +118,7 @@ def is_known(snapshot: Snapshot, known: Tombstone | None, tombstone: Tombstone) 
     """Returns whether merging `tombstone` would leave the stored tombstone unchanged."""
     if known is None or known.hlc < tombstone.hlc:
         return False
-    return not checks_removals(snapshot) or merged_tombstones(known, tombstone) == known
+    return not checks_removals(snapshot) or combined(snapshot, known, tombstone) == known
 
 
 def record_deletion(
@@ -121,12 +130,27 @@ def record_deletion(
 ) -> None:
     """Writes the tombstone of a local deletion, with the locks that it saw and its bypass."""
     name = NULL_VERSION if removed.is_null_version else name_of(removed)
-    if checks_removals(transaction):
-        checked = with_terms(tombstone, lifted_locks(removed, grounds), grounds.now_ms)
-        known = find_tombstone(transaction, *location, name)
-        if known is not None and known.move is not None:
-            checked = msgspec.structs.replace(checked, move=_with_earlier(checked.move, known.move))
-        merged = merged_tombstones(known, checked)
+    if not checks_removals(transaction):
+        put_tombstone(transaction, *location, name, tombstone)
+        return
+    checked = with_terms(tombstone, lifted_locks(removed, grounds), grounds.now_ms)
+    if (last_changes := last_changes_of(removed)) is not None:
+        checked = msgspec.structs.replace(checked, last_changes=last_changes)
+    put_local_tombstone(transaction, location, name, checked)
+
+
+def put_local_tombstone(
+    transaction: Transaction, location: tuple[str, str], name: VersionName, tombstone: Tombstone
+) -> None:
+    """Combines the tombstone of a local deletion with the stored one. Needs cluster version 7."""
+    known = find_tombstone(transaction, *location, name)
+    if known is not None:
+        new = tombstone
+        if known.move is not None:
+            new = msgspec.structs.replace(new, move=_with_earlier(new.move, known.move))
+        if cluster_version(transaction) >= GUARANTEES_VERSION:
+            new = with_earlier_knowledge(new, known)
+        merged = combined(transaction, known, new)
         tombstone = msgspec.structs.replace(merged, noted_hlc=tombstone.noted_hlc)
     put_tombstone(transaction, *location, name, tombstone)
 
@@ -154,6 +178,8 @@ def put_tombstone(
     """Writes a tombstone."""
     if tombstone.move is not None and cluster_version(transaction) < MOVES_VERSION:
         tombstone = msgspec.structs.replace(tombstone, move=None)
+    if tombstone.last_changes is not None and cluster_version(transaction) < GUARANTEES_VERSION:
+        tombstone = msgspec.structs.replace(tombstone, last_changes=None)
     row_key = history_key(bucket_name, key, version)
     transaction.put(Table.TOMBSTONES, row_key, TOMBSTONE.encode(tombstone))
 
@@ -185,7 +211,7 @@ def merge_tombstone(
     if is_known(transaction, known, tombstone):
         return None
     if checks_removals(transaction):
-        merged = merged_tombstones(known, tombstone)
+        merged = combined(transaction, known, tombstone)
         tombstone = msgspec.structs.replace(merged, noted_hlc=tombstone.noted_hlc)
     put_tombstone(transaction, *location, version, tombstone)
     return tombstone

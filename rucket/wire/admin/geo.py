@@ -10,7 +10,7 @@ from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
 from rucket.service.geo.membership import joining
 from rucket.service.geo.progress import status
-from rucket.service.geo.requests import bucket_placement
+from rucket.service.geo.requests import bucket_placement, conflict_erasure
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import Deferral, RouteTable
 
@@ -77,7 +77,7 @@ async def _bucket(context: GatewayContext, request: Request) -> Response:
     name = request.path_params["name"]
     if request.method == "PUT":
         payload = decode_document(await request.body(), bucket_placement.PlacementChange)
-        await bucket_placement.set_bucket_placement(context, name, payload)
+        return json_response(await bucket_placement.set_bucket_placement(context, name, payload))
     return json_response(bucket_placement.view_placement(context, name))
 
 
@@ -86,3 +86,9 @@ async def _restore(context: GatewayContext, request: Request) -> Response:
     payload = decode_document(await request.body(), _Restore)
     await conflicts.restore_conflict(context, payload.bucket, payload.key, payload.id)
     return json_response({})
+
+
+@routes.add("POST /_geo/conflicts/erase", "admin:EraseConflicts", Deferral.BUCKET_IN_BODY)
+async def _erase(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), conflict_erasure.Erasure)
+    return json_response(await conflict_erasure.erase_conflicts(context, payload))

@@ -24,6 +24,7 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.messages.comparison_messages import CompareRequest
+from rucket.model.messages.conflict_messages import ErasureRequest
 from rucket.model.messages.key_messages import ConditionalWrite, KeyRequest
 from rucket.model.messages.region_messages import (
     FORWARDED_BUCKET_PARAMETER,
@@ -57,6 +58,7 @@ from rucket.service.geo.progress.watermarks import received_position, replicated
 from rucket.service.geo.receiving.admission import admit_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
+from rucket.service.geo.requests.conflict_erasure import erase_page
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.access.authorization_epoch import authorization_epoch
@@ -190,6 +192,10 @@ async def _compare(request: AdmittedRequest) -> Record:
     return await respond_to_comparison(request.context, query)
 
 
+async def _erase_conflicts(request: AdmittedRequest) -> Record:
+    return await erase_page(request.context, decode_message(request.body, ErasureRequest))
+
+
 def _coordinator(request: AdmittedRequest) -> RegionCoordinator:
     if (coordinator := coordinator_of(request.context)) is None:
         raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
@@ -204,6 +210,7 @@ ROUTES: Final = (
     Route("POST", "/keys", _read_keys),
     Route("POST", "/writes", _commit_write),
     Route("POST", "/compare", _compare),
+    Route("POST", "/conflicts", _erase_conflicts),
 )
 
 

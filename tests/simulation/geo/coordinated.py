@@ -12,6 +12,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
 from rucket.model.messages.key_messages import WriteDecision
 from rucket.model.messages.region_messages import (
     FORWARDED_HEADER,
@@ -93,6 +94,10 @@ class _GatewayLink(Way):
     async def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         body = await self._post("/writes", encode_message(write))
         return None if body is None else decode_message(body, WriteDecision)
+
+    async def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
+        body = await self._post("/conflicts", encode_message(request))
+        return None if body is None else decode_message(body, ErasureReply)
 
     def open_stream(self, request: ForwardedRequest) -> _Forwarded:
         async def send(body: bytes) -> HttpResponse:

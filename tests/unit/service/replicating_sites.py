@@ -15,9 +15,15 @@ from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.apply import took_effect
-from rucket.state.changes import EntityChange, changes_of, returned_changes, should_replicate
+from rucket.state.changes import (
+    EntityChange,
+    changes_of,
+    idle_changes,
+    returned_changes,
+    should_replicate,
+)
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION, cluster_version
-from rucket.state.commands import JoinRegions, RaiseClusterVersion
+from rucket.state.commands import DeleteObject, JoinRegions, RaiseClusterVersion
 from rucket.state.entity_kinds import KINDS
 from rucket.state.inspection.row_contents import read_full_row, row_problems
 from rucket.store.backups.row_chunks import split_into_chunks
@@ -81,6 +87,11 @@ class Site:
             kind(new_commit_id(self.gateway), *fields, **named)
         )
 
+    @property
+    def effective_commands(self) -> list[Any]:
+        """The commands that have had an effect, and can therefore produce events."""
+        return [command for command, _ in self._log.effective]
+
     async def finish_upgrade(self) -> None:
         """Raises the cluster version."""
         await self.commit(RaiseClusterVersion, NEWEST_CLUSTER_VERSION)
@@ -89,12 +100,12 @@ class Site:
         """Sends what the log has for `other`. Returns whether it had anything."""
         commands = self._log.applied[self._positions.get(other, 0) :]
         self._positions[other] = len(self._log.applied)
-        changes = [
-            change
-            for command, hlc in commands
-            if hlc and should_replicate(self.index, command)
-            for change in changes_of(command, hlc)
-        ]
+        changes: list[Change] = []
+        for command, hlc in commands:
+            if not hlc:
+                changes += idle_changes(self.index, command, hlc)
+            elif should_replicate(self.index, command):
+                changes += changes_of(command, hlc)
         changes += [
             each for command, _ in commands for each in returned_changes(self.index, command)
         ]
@@ -103,7 +114,10 @@ class Site:
 
     def skip_log(self) -> None:
         """Treats the log so far as delivered to every region."""
-        self._log.applied = [(command, 0) for command, _ in self._log.applied]
+        self._log.applied = [
+            (None if isinstance(command, DeleteObject) else command, 0)
+            for command, _ in self._log.applied
+        ]
 
     async def sync_fully(self, other: Site) -> None:
         """Sends everything to `other`, without the log."""

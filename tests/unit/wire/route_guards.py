@@ -69,6 +69,7 @@ POST /_geo/verify                                              admin:CompareRegi
 POST /_geo/resolve                                             admin:ResolveRegionGaps data
 POST /_geo/join                                                admin:JoinRegions
 GET /_geo/conflicts?bucket=data                                admin:ListConflicts data
+POST /_geo/conflicts/erase                                     admin:EraseConflicts data
 POST /_geo/conflicts/restore                                   admin:RestoreConflict data
 GET /_geo/buckets/{name}                                       admin:GetBucketPlacement data
 PUT /_geo/buckets/{name}                                       admin:SetBucketPlacement data

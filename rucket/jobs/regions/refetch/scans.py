@@ -26,6 +26,7 @@ from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import EncryptionKeyError
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.messages.refetch_messages import CheckRequest
 from rucket.model.names import BlobId
@@ -44,9 +45,11 @@ from rucket.service.geo.refetch.stored_versions import (
 from rucket.service.s3.ingest import applied_hlc
 from rucket.service.suspect_blobs import SUSPECTS, commit_notes, suspect_blobs
 from rucket.state.changes import VersionChange
+from rucket.state.cluster_version import cluster_version
 from rucket.state.inspection.recount import all_rows
-from rucket.state.rows import STATISTICS, cluster_nodes, filter_referenced
+from rucket.state.rows import STATISTICS, cluster_nodes, filter_referenced, find_bucket
 from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import conflicts_of, decode_history_key
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -61,6 +64,9 @@ if TYPE_CHECKING:
 SUSPECTS_PER_SEARCH_MAX: Final = 2000
 
 _FIRST_RANGE: Final = KeyRange(Section.VERSIONS)
+_FIRST_HIDDEN_RANGE: Final = KeyRange(Section.TOMBSTONES)
+"""The scan ends with the conflicts, which have no section but are keyed like tombstones."""
+
 _VERSIONS_PER_PAGE: Final = 200
 _EXTENTS_PER_PAGE_MAX: Final = 20_000
 _BLOB_IDS_PER_NOTE_MAX: Final = 100
@@ -87,6 +93,8 @@ def _read_rows(
     snapshot: Snapshot, position: KeyRange, limit: int = _VERSIONS_PER_PAGE
 ) -> tuple[list[_Row], KeyRange | None]:
     """Returns a page of versions, and the position of the next page."""
+    if position.section is _FIRST_HIDDEN_RANGE.section:
+        return _read_hidden_rows(snapshot, position.start, limit)
     page = ranges.read_page(snapshot, position, limit, b"")
     rows: list[_Row] = []
     extent_count = 0
@@ -100,7 +108,32 @@ def _read_rows(
                 return _read_rows(snapshot, position, len(rows))
             version = LostVersion(change.bucket_id, change.bucket_name, change.key, change.version)
             rows.append(_Row(version, *found))
-    return rows, ranges.range_after(snapshot, page.range)
+    following = ranges.range_after(snapshot, page.range)
+    if following is None and cluster_version(snapshot) >= GUARANTEES_VERSION:
+        return rows, _FIRST_HIDDEN_RANGE if conflicts_of(snapshot, b"", 1) else None
+    return rows, following
+
+
+def _read_hidden_rows(
+    snapshot: Snapshot, after: bytes, limit: int
+) -> tuple[list[_Row], KeyRange | None]:
+    """Like `_read_rows`, for the versions that exist only in a conflict record."""
+    conflicts = conflicts_of(snapshot, after, limit)
+    rows: list[_Row] = []
+    extent_count = 0
+    for row_key, conflict in conflicts:
+        extent_count += len(conflict.content.extents)
+        if extent_count > _EXTENTS_PER_PAGE_MAX and rows:
+            return rows, msgspec.structs.replace(_FIRST_HIDDEN_RANGE, start=after)
+        after = row_key
+        if conflict.is_hidden:
+            name, key, version = decode_history_key(row_key)
+            bucket = find_bucket(snapshot, name)
+            bucket_id = notes.NO_BUCKET_ID if bucket is None else bucket.bucket_id
+            lost = LostVersion(bucket_id, name, key, version)
+            rows.append(_Row(lost, conflict.metadata, conflict.content))
+    following = msgspec.structs.replace(_FIRST_HIDDEN_RANGE, start=after)
+    return rows, following if len(conflicts) == limit else None
 
 
 def _users_of(rows: Sequence[_Row], blob_ids: Collection[bytes]) -> list[LostVersion]:

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import NULL_VERSION
 from rucket.service.geo.comparison.notes import recorded_horizon
-from rucket.state.regions.causality import is_newer
+from rucket.state.regions.causality import change_timestamps, is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import find_bucket
 from rucket.state.versions.expirations import EXPIRED
+from rucket.state.versions.late_versioning import PRESERVED
 from rucket.state.versions.lock_history import last_locked_hlc
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import find_tombstone
@@ -33,8 +34,9 @@ class HorizonCheck:
     def is_old(self, sent: SentVersion) -> bool:
         """Returns whether a purged tombstone may have covered a version."""
         metadata = sent.metadata
-        # The marker of an expiration is backdated.
-        marked_hlc = 0 if metadata.history is None else metadata.history.changed.get(EXPIRED, 0)
+        # The marker of an expiration is backdated, and a preserved version returns on purpose.
+        changed = change_timestamps(metadata)
+        marked_hlc = max(changed.get(EXPIRED, 0), changed.get(PRESERVED, 0))
         if max(written_hlc(metadata), marked_hlc) > self._horizon.hlc:
             return False
         # The home region proves nothing, because a server without peers has a region name too.

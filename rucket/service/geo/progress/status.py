@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.errors import LogPositionLostError
+from rucket.model.errors import CorruptionError, LogPositionLostError, UnknownFormatError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
@@ -26,7 +26,7 @@ from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import changes_of
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.grants.pending_grants import pending_summary
-from rucket.state.rows import applied_position
+from rucket.state.rows import CONFLICT, applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 
@@ -130,6 +130,9 @@ class GeoView(msgspec.Struct, frozen=True):
     Attributes:
         conflict_count: The number of versions that lost to a concurrent write in another region.
         pending_grants: The number of grants from other regions that do not work here yet.
+        hidden_bytes: The size of the counted conflicts that are hidden. None if it is unknown.
+        is_conflict_count_exact: False if there are too many conflicts to count. `conflict_count`
+            and `hidden_bytes` are then lower bounds.
     """
 
     region: str
@@ -137,6 +140,8 @@ class GeoView(msgspec.Struct, frozen=True):
     conflict_count: int
     regions: tuple[OtherRegionView, ...]
     pending_grants: int = 0
+    hidden_bytes: int | None = None
+    is_conflict_count_exact: bool = True
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
@@ -168,6 +173,7 @@ class _IndexState(NamedTuple):
     comparisons: dict[str, PeerComparison]
     permissions: dict[str, PermissionsView]
     pending_grants: int
+    hidden_bytes: int | None
 
 
 def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
@@ -194,7 +200,18 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
         comparisons,
         {name: view_permissions(snapshot, name) for name in settings.other_regions},
         pending_summary(snapshot).count,
+        _hidden_bytes([value for _, value in conflicts]),
     )
+
+
+def _hidden_bytes(rows: list[bytes]) -> int | None:
+    """Returns the size of the hidden versions, or None if a result of 0 would prove nothing."""
+    try:
+        conflicts = CONFLICT.decode_all(rows)
+    except (CorruptionError, UnknownFormatError):
+        return None
+    size_bytes = sum(each.metadata.size_bytes for each in conflicts if each.is_hidden)
+    return size_bytes if size_bytes or len(rows) < _CONFLICTS_COUNTED_MAX else None
 
 
 def _describe_pending(pending: PendingBacklog) -> str:
@@ -237,6 +254,8 @@ def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader)
         index_state.conflict_count,
         tuple(regions),
         index_state.pending_grants,
+        hidden_bytes=index_state.hidden_bytes,
+        is_conflict_count_exact=index_state.conflict_count < _CONFLICTS_COUNTED_MAX,
     )
 
 

@@ -589,7 +589,8 @@ def _target_of(
         if is_deleted(snapshot, state) and not loses_name(snapshot, state):
             return Result.GONE
         return Result.NOT_NOW if bucket is None else Result.CLASHES
-    need = merge_need_of(snapshot, (bucket.bucket_id, bucket.name, sent.key), sent.metadata)
+    location = bucket.bucket_id, bucket.name, sent.key
+    need = merge_need_of(snapshot, location, sent.metadata, is_hidden=sent.winner is not None)
     if need is not MergeNeed.NOTHING:
         return bucket.bucket_id, need
     found = find_version(snapshot, bucket.bucket_id, sent.key, name_of(sent.metadata))

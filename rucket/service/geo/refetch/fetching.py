@@ -40,10 +40,12 @@ from rucket.service.geo.refetch.stored_versions import (
     sealed_identity_of,
 )
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
+from rucket.state.changes import VersionChange, find_changed_versions
 from rucket.state.commands import MoveExtent
 from rucket.state.outcomes import Committed
 from rucket.state.rows import find_object_with_content, object_row_key, version_row_key
 from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import history_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
@@ -80,7 +82,8 @@ class _MismatchError(DataUnavailableError):
 
 def find_lost(snapshot: Snapshot, lost: LostVersion) -> tuple[ObjectMetadata, Content] | None:
     """Returns the current row of a lost version, or None if the version no longer exists."""
-    return find_version(snapshot, lost.bucket_id, lost.key, lost.version)
+    change = VersionChange(lost.bucket_id, lost.bucket_name, lost.key, lost.version)
+    return next(iter(find_changed_versions(snapshot, change)), None)
 
 
 class VersionFetcher:
@@ -230,6 +233,8 @@ def _row_of(snapshot: Snapshot, lost: LostVersion) -> tuple[Table, bytes]:
     current = find_object_with_content(snapshot, lost.bucket_id, lost.key)
     if current is not None and name_of(current[0]) == lost.version:
         return Table.OBJECTS, object_row_key(lost.bucket_id, lost.key)
+    if find_version(snapshot, lost.bucket_id, lost.key, lost.version) is None:
+        return Table.CONFLICTS, history_key(lost.bucket_name, lost.key, lost.version)
     return Table.OBJECT_VERSIONS, version_row_key(lost.bucket_id, lost.key, lost.version)
 
 

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
 
+NO_BUCKET_ID: Final = 2**63
+"""The bucket ID of a hidden version that has outlived its bucket."""
+
 OPERATOR: Final = "(operator)"
 DEVICES: Final = "(devices)"
 MANY_SUSPECTS: Final = "(suspects)"

@@ -8,6 +8,7 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
 from rucket.model.messages.refetch_messages import DataReply
 from rucket.model.objects.encryption import hides_content
+from rucket.service.geo.refetch.notes import NO_BUCKET_ID
 from rucket.service.geo.refetch.stored_versions import identity_of, sealed_identity_of
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import report_unreadable
@@ -49,7 +50,6 @@ async def serve_data(context: ServiceContext, request: DataRead) -> DataReply:
 
 def _find(snapshot: Snapshot, request: DataRead) -> tuple[ObjectMetadata, Content] | None:
     bucket = find_bucket(snapshot, request.bucket)
-    if bucket is None:
-        return None
-    change = VersionChange(bucket.bucket_id, bucket.name, request.key, request.version)
+    bucket_id = NO_BUCKET_ID if bucket is None else bucket.bucket_id
+    change = VersionChange(bucket_id, request.bucket, request.key, request.version)
     return next(iter(find_changed_versions(snapshot, change)), None)

@@ -2,8 +2,8 @@
 
 - In the home region, a conditional write to a Global bucket goes to `HomeRegionWrites`.
 - In any other region, the write is sent to the home region, and the result is pulled back.
-- If a client deletes an object that is missing here but may have been visible in another region,
-  the object is fetched first.
+- A deletion of an object that is missing here leaves a tombstone. If a tombstone is not enough,
+  and the object may have been visible in another region, the object is fetched first.
 
 The region that receives a request authorizes it, verifies and encrypts the body, and builds the
 command. Only the command and the data are sent. The home region therefore does not need to have the
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
     CommitUnknownError,
     OperatingError,
@@ -25,6 +26,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
     ServiceUnavailable,
 )
+from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.model.messages.key_messages import ConditionalWrite, ObjectRef
 from rucket.model.messages.region_messages import SentVersion
@@ -34,6 +36,7 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.requests.key_sync import KeySync
+from rucket.service.geo.requests.object_fetches import ObjectFetches
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.delivery import TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
@@ -53,6 +56,7 @@ from rucket.state.commands import (
 )
 from rucket.state.outcomes import Committed, Conflicted, Rejected, decode_outcome
 from rucket.state.rows import find_bucket
+from rucket.state.versions.blind_deletions import is_unconditional_removal
 from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
@@ -69,6 +73,7 @@ _DECISION_TIMEOUT_S: Final = 45.0
 The value exceeds the sum of that region's timeouts for reading, replicating and confirming a write.
 """
 
+_MS_PER_S: Final = 1000
 _NO_WRITE_CONDITION: Final = WriteCondition()
 _NO_DELETE_CONDITION: Final = DeleteCondition()
 _STILL_REPLICATING: Final = Rejected(
@@ -92,6 +97,7 @@ class RegionCoordinator(Commits):
         self._context = context
         self.outgoing = outgoing
         self.keys = KeySync(context, outgoing, peers)
+        self.fetches = ObjectFetches(context, self.keys)
         self.decisions = HomeRegionWrites(context, self.keys)
 
     @override
@@ -110,12 +116,30 @@ class RegionCoordinator(Commits):
             if home is None:
                 return await self.decisions.commit(command)
             return await self._delegate(home, bucket, command)
-        # Deleting a missing object leaves no tombstone, so the object would appear afterwards.
-        if _removes_version(command) and not await self.keys.fetch_if_missing(
-            bucket, refs_of(command)[0]
+        if (
+            isinstance(command, DeleteObject)
+            and await self._needs_object(bucket, command)
+            and not await self.fetches.fetch_if_missing(bucket, refs_of(command)[0])
         ):
             return _STILL_REPLICATING
         return await context.commits.commit(command)
+
+    async def _needs_object(self, bucket: BucketInfo, command: DeleteObject) -> bool:
+        """Returns whether a deletion has its full effect only if its object has arrived."""
+        if command.version is None and command.versioning:
+            return False
+        if not (is_unconditional_removal(command) and self.fetches.are_guarantees_in_force()):
+            return True
+        if command.version is None:
+            return False
+        # The client must learn that a lock refuses the deletion, and a bypass must see the lock.
+        if OBJECT_LOCK in bucket.configurations:
+            return True
+        # A tombstone must be later than its version, whose region's clock may be ahead.
+        ahead_ms = physical_ms_of(command.version.hlc) - self._context.clock.wall_ms()
+        if 0 <= ahead_ms <= REMOTE_SKEW_MS_MAX:
+            await self._context.tasks.sleep((ahead_ms + 1) / _MS_PER_S)
+        return ahead_ms > REMOTE_SKEW_MS_MAX
 
     @override
     async def sync(self) -> None:
@@ -243,12 +267,6 @@ def _is_conditional(command: KeyCommand) -> bool:
         command.metadata.replication_status.regions
     )
     return command.condition != _NO_WRITE_CONDITION and not is_replica
-
-
-def _removes_version(command: KeyCommand) -> bool:
-    return isinstance(command, DeleteObject) and (
-        command.version is not None or not command.versioning
-    )
 
 
 def _unreachable(home: Peer) -> Rejected:

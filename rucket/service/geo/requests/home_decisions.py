@@ -16,15 +16,21 @@ changed. In step 1, the new home sends the bucket's configuration to a majority 
 that majority. In step 4, the old home also contacts a majority, so at least one region is contacted
 by both. If that region stored the old home's write first, the new home finds the write. If it
 learned of the new home first, the old home does not acknowledge the write.
+
+That unacknowledged write is still stored, so it must be older than every write of the new home.
+Step 1 therefore grants a *lease*, which `apply` checks in step 2. The lease ends when the region
+learns of other settings, and at the latest after `_LEASE_S`. Before its first write, the new home
+waits until every region knows the settings, or until all earlier leases have expired.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
 from rucket.model.errors import CommitUnknownError, RegionRejectedError, ServiceUnavailable
+from rucket.model.hlc import REMOTE_SKEW_MS_MAX
 from rucket.model.messages.key_messages import ObjectRef, WriteDecision
 from rucket.model.messages.region_messages import MalformedMessageError
 from rucket.model.records import Content, MultipartUpload
@@ -32,10 +38,11 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.receiving.incoming import IncomingChanges, upload_name
 from rucket.service.geo.receiving.move_guard import has_replacement
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S
-from rucket.service.geo.requests.placement import is_home_region
+from rucket.service.geo.requests.placement import is_home_region, placement_of
 from rucket.service.geo.sending.delivery import MERGED
 from rucket.service.geo.sending.peers import majority_of, reach_quorum
 from rucket.service.notifications.origins import caused_by
+from rucket.service.region_support import are_guarantees_in_force
 from rucket.service.s3.ingest import committing, discard
 from rucket.state.changes import changes_of
 from rucket.state.commands import (
@@ -43,6 +50,7 @@ from rucket.state.commands import (
     CompleteMultipartUpload,
     CreateMultipartUpload,
     DeleteObject,
+    HomeLease,
     MalformedCommandError,
     PutObject,
     RenameObject,
@@ -57,9 +65,12 @@ from rucket.state.rows import (
     find_upload,
 )
 from rucket.state.rules.object_rules import write_refusal
+from rucket.state.versions.home_leases import NOT_HOME, placement_hlc
 from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.model.messages.key_messages import ConditionalWrite
     from rucket.model.messages.region_messages import SentVersion
     from rucket.model.records import Record
@@ -71,15 +82,21 @@ if TYPE_CHECKING:
 KeyCommand = PutObject | CompleteMultipartUpload | DeleteObject | RenameObject
 """The commands that can carry a condition."""
 
+_Command = TypeVar("_Command", bound=KeyCommand)
+
 _NO_MAJORITY: Final = Rejected(
     ServiceUnavailable.code,
     "A conditional write to this bucket needs a majority of the regions, and too few are "
     "reachable. Nothing was written. Try again later.",
 )
-_NOT_HOME: Final = Rejected(
-    ServiceUnavailable.code,
-    "The home region of this bucket is changing. Nothing was written. Try again.",
-)
+
+_LEASE_S: Final = 5.0
+_CLOCK_MARGIN_S: Final = 2.0
+"""How far the clock of an unreachable former home may be ahead."""
+
+_READS_MAX: Final = 3
+_TAKEOVERS_MAX: Final = 10_000
+_MS_PER_S: Final = 1000
 
 
 def refs_of(command: KeyCommand) -> list[ObjectRef]:
@@ -102,6 +119,7 @@ class HomeRegionWrites:
         self._keys = keys
         self._peers = list(keys.peers.values())
         self._incoming = IncomingChanges(context)
+        self._takeovers: dict[str, int] = {}
 
     async def commit(self, command: KeyCommand) -> Record:
         """Commit a conditional write from a client of this region.
@@ -109,7 +127,8 @@ class HomeRegionWrites:
         Raises:
             CommitUnknownError: the write may have happened, but no majority has confirmed it.
         """
-        return await self._read_majority(command) or await self._commit_and_confirm(command)
+        leased = await self._lease(command)
+        return leased if isinstance(leased, Rejected) else await self._commit_and_confirm(leased)
 
     async def respond(self, write: ConditionalWrite) -> WriteDecision:
         """Commit a conditional write from another region.
@@ -157,7 +176,8 @@ class HomeRegionWrites:
         metadata = msgspec.structs.replace(metadata, placement_group=group)
         command = msgspec.structs.replace(command, metadata=metadata, content=content)
         if isinstance(command, CompleteMultipartUpload):
-            outcome = await self._read_majority(command) or await self._complete(command)
+            leased = await self._lease(command)
+            outcome = leased if isinstance(leased, Rejected) else await self._complete(leased)
         else:
             command = msgspec.structs.replace(command, shares_blobs=bool(sent.upload_id))
             new_blobs = Content() if sent.upload_id else content
@@ -208,22 +228,55 @@ class HomeRegionWrites:
         command = AbortMultipartUpload(new_commit_id(self._context), bucket_id, key, upload_id)
         await self._context.commits.commit(command)
 
-    async def _read_majority(self, command: KeyCommand) -> Rejected | None:
-        """Fetch the command's keys from a majority of the regions, or return a rejection on
-        failure.
-        """
-        context = self._context
+    async def _lease(self, command: _Command) -> _Command | Rejected:
+        """Fetches the command's keys from a majority of the regions, and adds a lease to it."""
+        context, name = self._context, command.bucket_name
+        majority = majority_of(self._peers)
+        # If a majority needs every region, no former home can be unaware of its successor.
+        may_be_unaware = majority < len(self._peers)
+        for _ in range(_READS_MAX):
+            until_ms = context.clock.wall_ms() + int(_LEASE_S * _MS_PER_S)
+            is_read = await self._read(name, refs_of(command), majority, PULL_TIMEOUT_S)
+            with context.index.snapshot() as snapshot:
+                bucket = find_bucket(snapshot, name)
+                changed_hlc = placement_hlc(snapshot, name)
+                has_leases = are_guarantees_in_force(snapshot, self._keys.peers)
+            if bucket is not None and not is_home_region(context.settings, bucket):
+                return NOT_HOME
+            if not is_read:
+                return _NO_MAJORITY
+            if bucket is None or not has_leases:
+                return command
+            if not may_be_unaware:
+                return msgspec.structs.replace(command, home_lease=HomeLease(name, changed_hlc))
+            if placement_of(bucket).home_region and self._takeovers.get(name) != changed_hlc:
+                await self._take_over(name, changed_hlc)
+            elif until_ms - context.clock.wall_ms() > _LEASE_S * _MS_PER_S / 2:
+                lease = HomeLease(name, changed_hlc, until_ms)
+                return msgspec.structs.replace(command, home_lease=lease)
+        return _NO_MAJORITY
+
+    async def _take_over(self, bucket_name: str, changed_hlc: int) -> None:
+        """Waits until no former home can commit a write. A majority must know the new home."""
+        clock, wait_s = self._context.clock, _LEASE_S + _CLOCK_MARGIN_S
+        expired_s = clock.monotonic_s() + wait_s
+        is_known = await self._read(bucket_name, [], len(self._peers), wait_s)
+        pause_s = REMOTE_SKEW_MS_MAX / _MS_PER_S if is_known else expired_s - clock.monotonic_s()
+        await self._context.tasks.sleep(max(0.0, pause_s))
+        if len(self._takeovers) >= _TAKEOVERS_MAX:
+            self._takeovers.clear()
+        self._takeovers[bucket_name] = changed_hlc
+
+    async def _read(
+        self, bucket_name: str, refs: Sequence[ObjectRef], needed: int, timeout_s: float
+    ) -> bool:
+        """Returns whether enough peers have sent the objects, and regard this region as home."""
 
         async def pull(peer: Peer) -> bool:
-            reply = await self._keys.pull(peer, command.bucket_name, refs_of(command))
-            return reply is None or reply.home_region == context.settings.region
+            reply = await self._keys.pull(peer, bucket_name, refs)
+            return reply is None or reply.home_region == self._context.settings.region
 
-        needed = majority_of(self._peers)
-        is_read = await reach_quorum(context.tasks, self._peers, needed, pull, PULL_TIMEOUT_S)
-        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
-        if bucket is not None and not is_home_region(context.settings, bucket):
-            return _NOT_HOME
-        return None if is_read else _NO_MAJORITY
+        return await reach_quorum(self._context.tasks, self._peers, needed, pull, timeout_s)
 
     async def _commit_and_confirm(self, command: KeyCommand) -> Record:
         context = self._context

@@ -18,7 +18,8 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -35,18 +36,20 @@ from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery.key_histories import read_histories
-from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.placement import home_of
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
-from rucket.service.geo.sending.peers import majority_of, reach_quorum
+from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S, reach_quorum
 from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.regions.causality import is_newer
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import find_tombstone, is_known
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.model.records import BucketInfo
@@ -60,8 +63,6 @@ if TYPE_CHECKING:
 
 PULL_TIMEOUT_S: Final = 10.0
 
-_BEST_EFFORT_TIMEOUT_S: Final = 3.0
-_SKIP_UNRESPONSIVE_S: Final = 10.0
 _SLOW_LINK_BYTES_PER_S: Final = 1024 * 1024
 _POLL_PAUSE_S_MAX: Final = 1.0
 _RELAY_AFTER_S: Final = 1.0
@@ -83,6 +84,15 @@ class StillReplicatingError(RegionUnreachableError):
     """Another region has a change that did not arrive in this region in time."""
 
 
+class _PullTerms(NamedTuple):
+    """How a pull calls its peer, and what it waits for."""
+
+    read: Callable[[KeyRequest], Awaitable[KeyReply | None]]
+    timeout_s: float
+    waits_for_large: bool = False
+    skips_superseded: bool = False
+
+
 class KeySync:
     """Pushes and pulls keys, and handles pulls from other regions.
 
@@ -96,7 +106,6 @@ class KeySync:
         self._context = context
         self._outgoing = outgoing
         self._incoming = IncomingChanges(context)
-        self._skipped_until_s: dict[str, float] = {}
         self._relays: set[tuple[str, Change]] = set()
         self.peers = {peer.name: peer for peer in peers}
 
@@ -172,21 +181,43 @@ class KeySync:
         reply = None
         for start in range(0, max(len(refs), 1), _KEYS_PER_ROUND):
             subset = refs[start : start + _KEYS_PER_ROUND]
-            reply = await self._pull(
-                peer, bucket_name, subset, timeout_s, waits_for_large=waits_for_large
-            )
+            read = partial(peer.call, peer.messages, timeout_s, peer.region.read_keys)
+            terms = _PullTerms(read, timeout_s, waits_for_large=waits_for_large)
+            reply = await self._pull(peer, bucket_name, subset, terms)
             if reply is None:
                 break
         return reply
 
+    async def pull_if_responsive(
+        self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]
+    ) -> KeyReply | None:
+        """Like `pull`, for a few objects and a request that can do without an unresponsive peer.
+
+        The pull does not wait for the data of a version if a newer version is already here.
+
+        Raises:
+            StillReplicatingError: the peer responded, but its changes could not be merged in time.
+            OperatingError: the peer did not respond.
+        """
+        self._check_joined()
+        has_responded = False
+
+        async def read(request: KeyRequest) -> KeyReply | None:
+            nonlocal has_responded
+            reply = await peer.ask(peer.region.read_keys, request)
+            has_responded = True
+            return reply
+
+        try:
+            terms = _PullTerms(read, RESPONSE_TIMEOUT_S, skips_superseded=True)
+            return await self._pull(peer, bucket_name, refs, terms)
+        except OperatingError as error:
+            if has_responded:
+                raise StillReplicatingError(str(error)) from error
+            raise
+
     async def _pull(
-        self,
-        peer: Peer,
-        bucket_name: str,
-        refs: Sequence[ObjectRef],
-        timeout_s: float,
-        *,
-        waits_for_large: bool,
+        self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef], terms: _PullTerms
     ) -> KeyReply | None:
         clock = self._context.clock
         started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
@@ -199,12 +230,16 @@ class KeySync:
             )
             encoded = await self._encode(removals)
             request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
-            reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
+            reply = await terms.read(request)
             if reply is None:
                 return None
             await self._send_replacements(peer, removals, reply.results)
             merged = await self._merge(reply.batch)
             unmerged = [change for change, result in merged if result is not Result.TAKEN]
+            if unmerged and terms.skips_superseded:
+                unmerged = await self._context.index.look_up(
+                    _without_superseded, bucket_name, refs, unmerged
+                )
             versions = [each for each in unmerged if isinstance(each, SentVersion)]
             sizes = [version.metadata.size_bytes for version in versions]
             is_merged = not unmerged and MERGED.issuperset(reply.results)
@@ -216,8 +251,8 @@ class KeySync:
                 )
                 if not missing:
                     return reply
-            extra_s = sum(sizes) / _SLOW_LINK_BYTES_PER_S if waits_for_large else 0.0
-            if clock.monotonic_s() - started_s > timeout_s + extra_s:
+            extra_s = sum(sizes) / _SLOW_LINK_BYTES_PER_S if terms.waits_for_large else 0.0
+            if clock.monotonic_s() - started_s > terms.timeout_s + extra_s:
                 raise StillReplicatingError(
                     f"changes to bucket {bucket_name} have not arrived from region {peer.name}"
                 )
@@ -315,60 +350,6 @@ class KeySync:
         finally:
             self._relays.discard((peer.name, change))
 
-    async def fetch_if_missing(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
-        """Fetch an object that is missing locally, if a client could have seen it in another
-        region.
-
-        Unreachable regions are ignored, so that this region stays writable without them.
-
-        Returns:
-            False if another region has the object and it did not arrive in time.
-        """
-        if await self._context.index.look_up(find_version, bucket.bucket_id, ref.key, ref.version):
-            return True
-        peers, placement = list(self.peers.values()), placement_of(bucket)
-        if ref.version is not None or placement.reads == "Any":
-            needed = len(peers)
-        elif placement.consistency == "Global":
-            needed = majority_of(peers) if placement.reads == "Nearest" else len(peers)
-        elif placement.reads == "Nearest":
-            return True
-        else:
-            home = home_of(self._context.settings, bucket)
-            peers = [peer for peer in peers if peer.name == home]
-            needed = len(peers)
-        return await self._pull_if_reachable(peers, needed, bucket.name, [ref])
-
-    async def announce_bucket(self, bucket_name: str) -> None:
-        """Send a bucket's configuration to all regions that are reachable."""
-        peers = list(self.peers.values())
-        await self._pull_if_reachable(peers, len(peers), bucket_name, [])
-
-    async def _pull_if_reachable(
-        self, peers: Sequence[Peer], needed: int, bucket_name: str, refs: Sequence[ObjectRef]
-    ) -> bool:
-        """Pull from up to `needed` peers. Return False if a known change is still missing."""
-        clock, is_complete = self._context.clock, True
-
-        async def pull(peer: Peer) -> bool:
-            nonlocal is_complete
-            started_s = clock.monotonic_s()
-            if started_s < self._skipped_until_s.get(peer.name, -math.inf):
-                return False
-            try:
-                await self.pull(peer, bucket_name, refs, timeout_s=_BEST_EFFORT_TIMEOUT_S)
-            except StillReplicatingError:
-                is_complete = False
-                raise
-            except RegionUnreachableError:
-                if clock.monotonic_s() - started_s >= _BEST_EFFORT_TIMEOUT_S / 2:
-                    self._skipped_until_s[peer.name] = clock.monotonic_s() + _SKIP_UNRESPONSIVE_S
-                raise
-            return True
-
-        await reach_quorum(self._context.tasks, peers, needed, pull, PULL_TIMEOUT_S)
-        return is_complete
-
     def _check_joined(self) -> None:
         if not self._context.index.read(joined_region_name):
             raise RegionRejectedError(
@@ -449,6 +430,24 @@ def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
         return False
     known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
     return is_known(snapshot, known, change.tombstone)
+
+
+def _without_superseded(
+    snapshot: Snapshot, bucket_name: str, refs: Sequence[ObjectRef], changes: Sequence[SentChange]
+) -> list[SentChange]:
+    """Drops the versions that were not requested by ID and are older than the local object."""
+    bucket = find_bucket(snapshot, bucket_name)
+    named = {ref.key for ref in refs if ref.version is not None}
+
+    def is_superseded(change: SentChange) -> bool:
+        if bucket is None or not isinstance(change, SentVersion) or change.key in named:
+            return False
+        newest = find_version(snapshot, bucket.bucket_id, change.key, None)
+        if newest is None or has_locks(change.metadata):  # A lock can defeat a newer version.
+            return False
+        return is_newer(newest[0], change.metadata)
+
+    return [change for change in changes if not is_superseded(change)]
 
 
 def _moved(merged: Sequence[tuple[SentChange, Result]]) -> tuple[ObjectRef, ...]:

@@ -8,7 +8,9 @@
     with Object Lock: delete a version, or change its retention or legal hold
                              push the versions ──> the home region decides ──> pull the result
     part of an upload        the region that created the upload (`upload_routing`)
-    change or copy           this region, after it has fetched an object that is missing here
+    change in place          this region, after it has fetched the newest version from the
+                             reachable regions. This includes a copy onto the same key.
+    other copies             this region, after it has fetched an object that is missing here
 
 Conditional writes are routed when they are committed (`rucket.service.geo.requests.coordination`).
 """
@@ -30,6 +32,7 @@ from rucket.model.errors import (
 )
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.names import check_object_key
+from rucket.model.objects.imports import IMPORT
 from rucket.ports.asgi import IS_FORWARDED
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.requests.coordination import coordinator_of
@@ -70,7 +73,7 @@ _LOCK_CHANGES: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
 _HOME_OPERATIONS: Final = _DELETES | _LOCK_CHANGES
 _COPIES: Final = frozenset({"CopyObject", "UploadPartCopy"})
 _CHANGES: Final = frozenset(
-    {"PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl", "RestoreObject", *_LOCK_CHANGES}
+    {"PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl", "PutObjectMetadata", *_LOCK_CHANGES}
 )
 
 
@@ -95,11 +98,32 @@ async def execute_in_responsible_region(
             return await _execute_in_home_region(exchange, request, context, route, bucket)
     coordinator = coordinator_of(context)
     if coordinator is not None and (needed := await _needed_object(request, context, route)):
-        bucket = _find_bucket(context, needed[0])
+        bucket, ref = _find_bucket(context, needed[0]), needed[1]
         if bucket is not None:
-            await coordinator.keys.fetch_if_missing(bucket, needed[1])
+            # The region that forwards a lock change has already sent the newest version.
+            is_prepared = not may_forward and route.name in _LOCK_CHANGES
+            if _is_in_place(request, route, bucket, ref) and not is_prepared:
+                is_here = await coordinator.fetches.fetch_newest(bucket, ref)
+            else:
+                is_here = await coordinator.fetches.fetch_if_missing(bucket, ref)
+            if not is_here:
+                raise _in_transit_error()
             request = await with_resolved_version(request, context)
     return await route.run(request, context)
+
+
+def _is_in_place(request: S3Request, route: Route, bucket: BucketInfo, ref: ObjectRef) -> bool:
+    """Returns whether a request changes the object that it depends on."""
+    if route.name in _COPIES:
+        return (bucket.name, ref.key) == (request.bucket, request.key)
+    return route.name in _CHANGES
+
+
+def _in_transit_error() -> ServiceUnavailable:
+    return ServiceUnavailable(
+        "This object is still being replicated to this region. Nothing was changed. Try again "
+        "later."
+    )
 
 
 def _find_bucket(context: ServiceContext, name: str) -> BucketInfo | None:
@@ -117,12 +141,24 @@ async def _needed_object(
     if route.name in _COPIES:
         return await copy_source_of(request, context)
     with suppress(S3Error):  # The operation reports invalid requests.
-        if route.name in _CHANGES:
+        if (
+            route.name in _CHANGES
+            or route.name == "RestoreObject"
+            or _is_alias(request, context, route)
+        ):
             return request.bucket or "", _requested_object(request)
         if route.name == "RenameObject":
             source = parse_copy_source(request.headers.get("x-amz-rename-source", ""))
             return request.bucket or "", ObjectRef(source.key)
     return None
+
+
+def _is_alias(request: S3Request, context: ServiceContext, route: Route) -> bool:
+    """Returns whether a deletion may name an imported version, which must be here to be found."""
+    if route.name != "DeleteObject" or "versionId" not in request.query:
+        return False
+    bucket = _find_bucket(context, request.bucket or "")
+    return bucket is not None and IMPORT in bucket.configurations
 
 
 async def _read(
@@ -210,6 +246,8 @@ async def _execute_in_home_region(
     )
     coordinator = coordinator_of(context)
     if coordinator is not None:
+        if not is_deletion and not await coordinator.fetches.fetch_newest(bucket, refs[0], home):
+            raise _in_transit_error()
         # The home region would report success for a version that it has not received yet.
         keys = coordinator.keys
         try:

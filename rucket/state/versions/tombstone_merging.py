@@ -1,0 +1,96 @@
+"""Combines the tombstones of one version, so that each version needs only one row. No I/O.
+
+The later tombstone wins. From cluster version 9, it keeps whatever the earlier deletion knew and
+a region may still need. The marks are stored in `Tombstone.seen`, because earlier releases preserve
+that map.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.records import LastChanges, VersionHistory
+from rucket.state.cluster_version import cluster_version
+from rucket.state.regions.causality import change_timestamps
+from rucket.state.versions.lock_history import merged_tombstones
+from rucket.state.versions.object_versions import name_of
+
+if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata, Tombstone
+    from rucket.ports.index import Snapshot
+
+BLIND: Final = "/blind"
+"""Marks a deletion that found nothing to delete in its own region."""
+
+UNVERSIONED: Final = "/unversioned"
+"""The timestamp of the last deletion of the key by a region in which the bucket was unversioned."""
+
+_UNVERSIONED_LIFETIME: Final = (12 * 60 * 60 * 1000) << LOGICAL_BITS
+"""Later deletions carry the mark for less time than any tombstone is kept. The mark could otherwise
+recreate a delete marker whose own tombstone has been purged.
+"""
+
+_CARRIED_ATTRIBUTES: Final = ("acl", "tags")
+
+
+def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tombstone:
+    """Returns the tombstone that replaces two tombstones of a version, in either order."""
+    merged = merged_tombstones(known, new)
+    if known is None or cluster_version(snapshot) < GUARANTEES_VERSION:
+        return merged
+    seen = {name: hlc for name, hlc in merged.seen.items() if name != UNVERSIONED}
+    unversioned_hlc = max(each.seen.get(UNVERSIONED, 0) for each in (known, new))
+    if unversioned_hlc and merged.hlc - unversioned_hlc < _UNVERSIONED_LIFETIME:
+        seen[UNVERSIONED] = unversioned_hlc
+    return replace(merged, seen=seen, last_changes=_latest(known.last_changes, new.last_changes))
+
+
+def with_earlier_knowledge(tombstone: Tombstone, known: Tombstone | None) -> Tombstone:
+    """Returns a local tombstone that has also seen the versions that an earlier deletion had seen.
+
+    Otherwise, repeating a deletion would turn the deleted version into a conflict in other regions.
+    """
+    if known is None:
+        return tombstone
+    seen = dict(tombstone.seen)
+    for name, hlc in {**known.seen, known.region: known.hlc}.items():
+        if name and name != tombstone.region and not name.startswith("/"):
+            seen[name] = max(hlc, seen.get(name, 0))
+    return replace(tombstone, seen=seen)
+
+
+def last_changes_of(removed: ObjectMetadata) -> LastChanges | None:
+    """Returns the changed tags and ACL of a version, which may not have been replicated yet."""
+    timestamps = change_timestamps(removed)
+    changed = {name: timestamps[name] for name in _CARRIED_ATTRIBUTES if name in timestamps}
+    if not changed:
+        return None
+    tags = removed.tags if "tags" in changed else {}
+    return LastChanges(name_of(removed), changed, tags, removed.acl if "acl" in changed else None)
+
+
+def as_last_changed(version: ObjectMetadata, tombstone: Tombstone) -> ObjectMetadata | None:
+    """Returns a version with the attributes that it had when it was deleted, if they are known."""
+    last = tombstone.last_changes
+    if last is None or last.version != name_of(version):
+        return None
+    changed = {name: last.changed[name] for name in _CARRIED_ATTRIBUTES if name in last.changed}
+    values = {name: getattr(last, name) for name in changed}
+    history = version.history or VersionHistory()
+    return replace(version, **values, history=replace(history, changed=history.changed | changed))
+
+
+def _latest(one: LastChanges | None, other: LastChanges | None) -> LastChanges | None:
+    if one is None or other is None:
+        return one or other
+    if one.version != other.version:
+        return max(one, other, key=lambda each: (each.version.hlc, each.version.version_id))
+    tagged = max(one, other, key=lambda each: each.changed.get("tags", 0))
+    granted = max(one, other, key=lambda each: each.changed.get("acl", 0))
+    names = sorted({*one.changed, *other.changed})
+    changed = {name: max(one.changed.get(name, 0), other.changed.get(name, 0)) for name in names}
+    return LastChanges(one.version, changed, tagged.tags, granted.acl)

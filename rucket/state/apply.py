@@ -80,6 +80,7 @@ from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.ordering import reports_progress, update_pending_grants
 from rucket.state.keys.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
+from rucket.state.regions.removals import record_removal
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
     bucket_merging,
@@ -100,6 +101,7 @@ from rucket.state.rules import (
 )
 from rucket.state.rules.abandoned_blobs import abandon_blobs, late_commit_refusal
 from rucket.state.versions import tombstones
+from rucket.state.versions.blind_deletions import may_delete_blindly
 from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.versions.home_leases import lease_refusal
 
@@ -149,6 +151,10 @@ def apply_entries(
                 _update_derived_rows(command, entry, rows)
             recent.record(rows, entry.sequence_number, command.commit_id, outcome)
             is_noop = not took_effect(command, outcome)
+            if not is_noop or (
+                isinstance(outcome, Committed) and may_delete_blindly(rows, command)
+            ):
+                record_removal(command, entry.hlc, rows)
             if isinstance(decoded, Audited) and not is_noop:
                 store_record(decoded, entry.hlc, rows)
             if isinstance(command, RaiseClusterVersion) and not is_noop:

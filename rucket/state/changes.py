@@ -242,8 +242,7 @@ def should_replicate(snapshot: Snapshot, command: Command) -> bool:
 
 def idle_changes(snapshot: Snapshot, command: Command, hlc: int) -> tuple[Change, ...]:
     """Returns the changes to replicate for a command that is recorded as having no effect."""
-    is_blind = isinstance(command, DeleteObject) and may_delete_blindly(snapshot, command)
-    return changes_of(command, hlc) if is_blind else ()
+    return changes_of(command, hlc) if may_delete_blindly(snapshot, command) else ()
 
 
 def returned_changes(snapshot: Snapshot, command: Command) -> tuple[Change, ...]:

@@ -40,6 +40,7 @@ from rucket.state.regions.causality import (
     with_causal_history,
     with_change_timestamps,
 )
+from rucket.state.regions.removals import as_replacement
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.blind_deletions import record_blind_deletion
@@ -177,11 +178,14 @@ def add_causal_history(
     The history of a new null version is based on the null version that it replaces, because a
     writer that has seen the current version may not have seen an older null version.
     """
-    if not (command.region and metadata.is_null_version and statistics.versioning):
-        return with_causal_history(command.region, metadata, current[0] if current else None)
-    null = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-    metadata = with_causal_history(command.region, metadata, null[0] if null else None)
-    return with_known_suspension(transaction, command.bucket_name, metadata)
+    newest = current
+    if command.region and metadata.is_null_version and statistics.versioning:
+        current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
+    metadata = with_causal_history(command.region, metadata, current[0] if current else None)
+    if command.region and metadata.is_null_version and statistics.versioning:
+        metadata = with_known_suspension(transaction, command.bucket_name, metadata)
+    replaced = None if metadata.is_delete_marker else current or newest
+    return metadata if replaced is None else as_replacement(transaction, metadata, replaced[0])
 
 
 def delete_object(

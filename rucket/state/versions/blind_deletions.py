@@ -13,7 +13,7 @@ from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import DeleteCondition
+from rucket.state.commands import DeleteCondition, DeleteObject
 from rucket.state.rows import JOINED_REGION_NAME, find_bucket
 from rucket.state.versions.lock_history import LockHistory, with_terms
 from rucket.state.versions.object_lock import lock_clock_ms
@@ -22,7 +22,7 @@ from rucket.state.versions.tombstones import put_local_tombstone
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.commands import DeleteObject
+    from rucket.state.commands import Command
 
 _UNCONDITIONAL: Final = DeleteCondition()
 
@@ -33,13 +33,14 @@ def is_unconditional_removal(command: DeleteObject) -> bool:
     return is_removal and command.condition == _UNCONDITIONAL and command.expiration is None
 
 
-def may_delete_blindly(snapshot: Snapshot, command: DeleteObject) -> bool:
-    """Returns whether a deletion leaves a tombstone even if it finds nothing.
+def may_delete_blindly(snapshot: Snapshot, command: Command) -> bool:
+    """Returns whether a command leaves a tombstone even if it finds nothing.
 
     A store that has not joined is still separate, so its clients cannot mean the peers' objects.
     """
     return (
-        bool(command.region)
+        isinstance(command, DeleteObject)
+        and bool(command.region)
         and is_unconditional_removal(command)
         and cluster_version(snapshot) >= GUARANTEES_VERSION
         and snapshot.get(Table.META, JOINED_REGION_NAME) is not None

@@ -61,7 +61,7 @@ def admin_server(secrets: dict[str, str], tls: Path | None = None) -> Iterator[A
             content = b"" if answer is None else json.dumps(answer).encode()
             self.respond(status, content, {"location": state.location} if state.location else {})
 
-        do_GET = do_POST = do_PATCH = do_DELETE = handle_any
+        do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = handle_any
 
     with StubServer(Handler, tls=server_tls(tls)) as server:
         state.endpoint = server.url

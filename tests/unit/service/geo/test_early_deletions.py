@@ -5,6 +5,7 @@ import pytest
 from rucket.model.records import NULL_VERSION, Retention, VersionName
 from rucket.ports.index import Table
 from rucket.state.commands import DeleteCondition, MergeRemoval
+from rucket.state.regions.removals import last_removal_hlc
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
 
@@ -125,6 +126,12 @@ async def test_conditions_and_versions_from_the_future_leave_no_tombstone(sites)
     await deleter.delete(VersionName((sites.clock.now_ms + 10**6) << 16, bytes(16)))
 
     assert tombstone_count(deleter) == 0
+
+
+async def test_later_grants_wait_for_a_deletion_that_has_found_nothing(sites):
+    _, deleter = await two_regions(sites)
+    deleted = await deleter.delete()
+    assert last_removal_hlc(deleter.site.index, "bucket") == deleted.hlc
 
 
 async def test_a_server_without_peers_leaves_no_tombstone(sites):

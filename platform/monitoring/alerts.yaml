@@ -440,7 +440,7 @@ groups:
       description: Clients of the root user lose access in a failover, and a replaced key may still work.
       runbook: docs/reference/alerts.md#rucketrootkeysdiffer
   - alert: RucketRegionClockWrong
-    expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
+    expr: rucket_hlc_ahead_seconds > 0.01 and increase(rucket_hlc_waits_total[10m]) > 0
     for: 5m
     labels:
       severity: warning

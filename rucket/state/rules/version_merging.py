@@ -283,15 +283,16 @@ def merge_removal(
         return Committed(hlc, existed=True)
     found, is_null = None, command.version == NULL_VERSION
     if (statistics := find_statistics(transaction, command.bucket_id)) is not None:
-        if is_null and statistics.versioning:
-            add_derived_marker(transaction, location, hlc)
         found = find_version(transaction, *location.by_id, command.version)
     if found is None or (is_null and found[0].hlc > tombstone.hlc):
         # A deletion that has found nothing in either region produces no event.
-        is_idle = BLIND in received.seen and cluster_version(transaction) >= GUARANTEES_VERSION
-        return Committed(hlc, existed=is_idle or (known is not None and known.hlc >= received.hlc))
-    is_deleted = _delete(transaction, location, found, tombstone, removal, is_null=is_null)
-    return Committed(hlc, existed=not is_deleted)
+        is_blind = BLIND in received.seen and cluster_version(transaction) >= GUARANTEES_VERSION
+        is_idle = is_blind or (known is not None and known.hlc >= received.hlc)
+    else:
+        is_idle = not _delete(transaction, location, found, tombstone, removal, is_null=is_null)
+    if is_null and statistics is not None and statistics.versioning:
+        add_derived_marker(transaction, location, hlc)
+    return Committed(hlc, existed=is_idle)
 
 
 def _delete(

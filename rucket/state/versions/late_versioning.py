@@ -6,13 +6,12 @@ would have had with versioning:
 - The region that enabled versioning or Object Lock *preserves* the null versions that it held at
   that time. It keeps such a version as a hidden conflict, marks it, and sends it to all regions.
   Only that region knows what it held, so data that had already been deleted there does not return.
-- The deletion of a key becomes a delete marker if the key has an older version with an ID. Every
-  region derives the same marker from the tombstone, and sends it to all regions.
+- The deletion of a key becomes a null delete marker if the key has an older version with an ID.
+  Every region derives the same marker from the tombstone, and sends it to all regions.
 """
 
 from __future__ import annotations
 
-import hashlib
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -21,6 +20,7 @@ from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import (
+    NULL_VERSION,
     Content,
     ObjectMetadata,
     Register,
@@ -45,7 +45,7 @@ from rucket.state.rows import (
     versions_prefix,
 )
 from rucket.state.versions.object_versions import arrival_hlc, find_version, insert_version, name_of
-from rucket.state.versions.tombstone_merging import UNVERSIONED
+from rucket.state.versions.tombstone_merging import UNVERSIONED, regions_seen_by
 from rucket.state.versions.tombstones import find_tombstone, history_key
 
 if TYPE_CHECKING:
@@ -54,11 +54,13 @@ if TYPE_CHECKING:
 PRESERVED: Final = "/preserved"
 """The key in `VersionHistory.changed` for the time at which a region preserved the version."""
 
+DERIVED_MARKER_ID: Final = b"\xff" * ID_SIZE_BYTES
+"""This ID loses against every other version with the same timestamp."""
+
 _SUSPENDED: Final = "/suspended"
 """The key in `VersionHistory.seen` for the suspension of versioning that the writer had seen."""
 
 _CONFLICTS_SCANNED_MAX: Final = 1000
-_OLDER_ROWS_SCANNED: Final = 3
 
 
 def protect_held_versions(
@@ -123,11 +125,19 @@ def derived_marker(snapshot: Snapshot, bucket_name: str, key: str) -> ObjectMeta
     if cluster_version(snapshot) < GUARANTEES_VERSION:
         return None
     tombstone = find_tombstone(snapshot, bucket_name, key)
-    if tombstone is None or not (hlc := tombstone.seen.get(UNVERSIONED, 0)):
+    if tombstone is None or tombstone.seen.get(UNVERSIONED) != tombstone.hlc:
         return None
-    version_id = hashlib.blake2b(hlc.to_bytes(8), digest_size=ID_SIZE_BYTES).digest()
+    seen = regions_seen_by(tombstone)
     return ObjectMetadata(
-        version_id, hlc, 0, "", tombstone.owner_id, is_delete_marker=True, is_null_version=False
+        DERIVED_MARKER_ID,
+        tombstone.hlc + 1,  # The tombstone deletes every null version up to its own timestamp.
+        0,
+        "",
+        tombstone.owner_id,
+        home_region=tombstone.region,
+        is_delete_marker=True,
+        is_null_version=True,
+        history=VersionHistory(seen) if seen else None,
     )
 
 
@@ -140,9 +150,8 @@ def add_derived_marker(transaction: Transaction, location: tuple[int, str, str],
     marker = derived_marker(transaction, bucket_name, key)
     if (
         marker is not None
+        and find_version(transaction, bucket_id, key, NULL_VERSION) is None
         and _has_older_version(transaction, bucket_id, key, marker)
-        and find_version(transaction, bucket_id, key, name_of(marker)) is None
-        and find_tombstone(transaction, bucket_name, key, name_of(marker)) is None
     ):
         insert_version(transaction, bucket_id, key, (marker, Content()), hlc)
 
@@ -152,9 +161,6 @@ def _has_older_version(
 ) -> bool:
     start = version_row_key(bucket_id, key, name_of(marker))
     stop = prefix_end(versions_prefix(bucket_id, key))
-    rows = snapshot.scan(Table.OBJECT_VERSIONS, start, stop, _OLDER_ROWS_SCANNED)
+    rows = snapshot.scan(Table.OBJECT_VERSIONS, start, stop, 1)
     versions = [find_object(snapshot, bucket_id, key), *(OBJECT.decode(row) for _, row in rows)]
-    return any(
-        each is not None and not each.is_null_version and written_hlc(each) < marker.hlc
-        for each in versions
-    )
+    return any(each is not None and written_hlc(each) < marker.hlc for each in versions)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rucket.model.feature_versions import GUARANTEES_VERSION
-from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import LastChanges, VersionHistory
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.causality import change_timestamps
@@ -29,11 +28,6 @@ BLIND: Final = "/blind"
 UNVERSIONED: Final = "/unversioned"
 """The timestamp of the last deletion of the key by a region in which the bucket was unversioned."""
 
-_UNVERSIONED_LIFETIME: Final = (12 * 60 * 60 * 1000) << LOGICAL_BITS
-"""Later deletions carry the mark for less time than any tombstone is kept. The mark could otherwise
-recreate a delete marker whose own tombstone has been purged.
-"""
-
 _CARRIED_ATTRIBUTES: Final = ("acl", "tags")
 
 
@@ -42,9 +36,8 @@ def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tom
     merged = merged_tombstones(known, new)
     if known is None or cluster_version(snapshot) < GUARANTEES_VERSION:
         return merged
-    seen = {name: hlc for name, hlc in merged.seen.items() if name != UNVERSIONED}
-    unversioned_hlc = max(each.seen.get(UNVERSIONED, 0) for each in (known, new))
-    if unversioned_hlc and merged.hlc - unversioned_hlc < _UNVERSIONED_LIFETIME:
+    seen = dict(merged.seen)
+    if unversioned_hlc := max(each.seen.get(UNVERSIONED, 0) for each in (known, new)):
         seen[UNVERSIONED] = unversioned_hlc
     return replace(merged, seen=seen, last_changes=_latest(known.last_changes, new.last_changes))
 
@@ -57,10 +50,16 @@ def with_earlier_knowledge(tombstone: Tombstone, known: Tombstone | None) -> Tom
     if known is None:
         return tombstone
     seen = dict(tombstone.seen)
-    for name, hlc in {**known.seen, known.region: known.hlc}.items():
-        if name and name != tombstone.region and not name.startswith("/"):
+    for name, hlc in {**regions_seen_by(known), known.region: known.hlc}.items():
+        if name and name != tombstone.region:
             seen[name] = max(hlc, seen.get(name, 0))
     return replace(tombstone, seen=seen)
+
+
+def regions_seen_by(tombstone: Tombstone) -> dict[str, int]:
+    """Returns the version vector of a deletion, without the other entries of `seen`."""
+    names = (name for name in sorted(tombstone.seen) if not name.startswith("/"))
+    return {name: tombstone.seen[name] for name in names if name != tombstone.region}
 
 
 def last_changes_of(removed: ObjectMetadata) -> LastChanges | None:

@@ -8,7 +8,6 @@ import pytest
 from rucket.model.records import NULL_VERSION
 from rucket.service.geo.comparison.notes import record_purge
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
-from rucket.state.versions.object_versions import name_of
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
 
@@ -102,8 +101,7 @@ async def test_an_unversioned_deletion_becomes_a_delete_marker(sites, order):
 
     assert [each.current() for each in (eu, us, ap)] == [None] * 3
     assert await eu.versions() == await us.versions() == await ap.versions()
-    marker = (await ap.versions())[0]
-    await ap.delete(name_of(marker))
+    await ap.delete(NULL_VERSION)
     await settle_in(order, (eu, us, ap))
     await us.site.sync_fully(eu.site)
     assert [each.current() for each in (eu, us, ap)] == [written] * 3

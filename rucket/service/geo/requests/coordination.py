@@ -38,6 +38,7 @@ from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyComm
 from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.object_fetches import ObjectFetches
 from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.setting_changes import SettingChanges, changes_setting
 from rucket.service.geo.sending.delivery import TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.sending.piece_sending import send_pieces
@@ -99,11 +100,14 @@ class RegionCoordinator(Commits):
         self.keys = KeySync(context, outgoing, peers)
         self.fetches = ObjectFetches(context, self.keys)
         self.decisions = HomeRegionWrites(context, self.keys)
+        self._settings = SettingChanges(context, outgoing, peers)
 
     @override
     async def commit(self, command: Record) -> Record:
         context = self._context
         if not isinstance(command, KeyCommand):
+            if changes_setting(command):
+                return await self._settings.commit(command)
             return await context.commits.commit(command)
         is_conditional = _is_conditional(command)
         if not is_conditional and not isinstance(command, DeleteObject):

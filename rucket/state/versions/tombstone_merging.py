@@ -28,7 +28,7 @@ BLIND: Final = "/blind"
 UNVERSIONED: Final = "/unversioned"
 """The timestamp of the last deletion of the key by a region in which the bucket was unversioned."""
 
-_CARRIED_ATTRIBUTES: Final = ("acl", "tags")
+_CARRIED_ATTRIBUTES: Final[tuple[str, ...]] = ("acl", "tags")
 
 
 def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tombstone:

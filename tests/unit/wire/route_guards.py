@@ -141,6 +141,7 @@ BODIES = {
     "POST /_admin/v1/service-keys": {"user": "alice"},
     "PATCH /_admin/v1/service-keys/{access_key_id}": {},
     "POST /_geo/resolve": {"action": "delete", "bucket": "data"},
+    "POST /_geo/conflicts/erase": {"bucket": "data"},
     "POST /_geo/conflicts/restore": {"bucket": "data", "key": "k", "id": "1"},
     "PATCH /_admin/v1/account/users/{name}": {"disabled": True},
     "POST /_admin/v1/account/policy/simulate": {"action": "s3:ListBucket", "bucket": "data"},

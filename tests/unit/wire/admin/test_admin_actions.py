@@ -71,7 +71,7 @@ def test_only_the_known_routes_defer_their_authorization() -> None:
             expected = Deferral.ACCOUNT
         elif route.path.startswith("/_admin/v1/service-keys"):
             expected = Deferral.KEY_OWNER
-        elif route.path in ("/_geo/resolve", "/_geo/conflicts/restore"):
+        elif route.path in ("/_geo/resolve", "/_geo/conflicts/restore", "/_geo/conflicts/erase"):
             expected = Deferral.BUCKET_IN_BODY
         assert route.deferral is expected, route
 

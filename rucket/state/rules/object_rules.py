@@ -20,7 +20,11 @@ from rucket.model.errors import (
     NoSuchVersion,
     PreconditionFailed,
 )
-from rucket.model.feature_versions import RELEASED_HOLDS_VERSION, TAG_TIMES_VERSION
+from rucket.model.feature_versions import (
+    GUARANTEES_VERSION,
+    RELEASED_HOLDS_VERSION,
+    TAG_TIMES_VERSION,
+)
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
@@ -39,7 +43,9 @@ from rucket.state.regions.causality import (
 from rucket.state.regions.removals import as_replacement, record_replacement
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
+from rucket.state.versions.blind_deletions import record_blind_deletion
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
+from rucket.state.versions.late_versioning import with_known_suspension
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.moves import move_of_rename
 from rucket.state.versions.null_versions import Location, uncover
@@ -53,6 +59,7 @@ from rucket.state.versions.object_versions import (
 )
 from rucket.state.versions.references import acquire, may_be_referenced
 from rucket.state.versions.revisions import is_revision_of
+from rucket.state.versions.tombstone_merging import UNVERSIONED
 from rucket.state.versions.tombstones import record_deletion
 from rucket.state.versions.version_removal import (
     Mirror,
@@ -176,6 +183,8 @@ def add_causal_history(
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
     metadata = with_causal_history(command.region, metadata, current[0] if current else None)
+    if command.region and metadata.is_null_version and statistics.versioning:
+        metadata = with_known_suspension(transaction, command.bucket_name, metadata)
     replaced = None if metadata.is_delete_marker else current or newest
     return metadata if replaced is None else as_replacement(transaction, metadata, replaced[0])
 
@@ -210,6 +219,7 @@ def delete_object(
     if removed is None and command.condition.if_match is not None:
         return Rejected(NoSuchKey.code, details={"Key": key})
     if removed is None:
+        record_blind_deletion(command, hlc, transaction)
         return Committed(hlc)
     metadata = removed[0]
     request = Request(lock_clock_ms(hlc, command.asked_at_ms), command.bypasses_governance)
@@ -220,6 +230,7 @@ def delete_object(
         return refusal
     removal.release_content(removed[1], metadata.version_id)
     location = Location(bucket_id, command.bucket_name, key)
+    is_unversioned_expiration = is_expiration and not statistics.versioning
     _record_removal(
         command.region,
         hlc,
@@ -228,6 +239,7 @@ def delete_object(
         transaction,
         request,
         is_expiration=is_expiration,
+        names_version=command.version is not None and not is_unversioned_expiration,
         move=command.move,
     )
     if command.region and metadata.is_null_version and has_locks(metadata):
@@ -252,6 +264,7 @@ def _record_removal(
     grounds: Request | Overwrite,
     *,
     is_expiration: bool = False,
+    names_version: bool = False,
     move: Move | None = None,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
@@ -264,6 +277,9 @@ def _record_removal(
             # This tombstone deletes every null version up to its timestamp. See `deletion_hlc`.
             seen = {**tombstone.seen, region: hlc}
             tombstone = msgspec.structs.replace(tombstone, hlc=removed.hlc, seen=seen)
+        if not names_version and cluster_version(transaction) >= GUARANTEES_VERSION:
+            seen = {**tombstone.seen, UNVERSIONED: tombstone.hlc}
+            tombstone = msgspec.structs.replace(tombstone, seen=seen)
         record_deletion(transaction, location, removed, tombstone, grounds)
 
 

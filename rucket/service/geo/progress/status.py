@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.errors import LogPositionLostError
+from rucket.model.errors import CorruptionError, LogPositionLostError, UnknownFormatError
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
@@ -30,7 +30,7 @@ from rucket.state.changes import changes_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.grants.pending_grants import pending_summary
-from rucket.state.rows import applied_position
+from rucket.state.rows import CONFLICT, applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 
@@ -158,6 +158,10 @@ class GeoView(msgspec.Struct, frozen=True):
         pending_grants: The number of grants that do not work here yet.
         guarantees: None if there are no other regions.
         setting_conflict_count: The number of settings that `rucket geo conflicts` lists.
+        pending_grants: The number of grants from other regions that do not work here yet.
+        hidden_bytes: The size of the counted conflicts that are hidden. None if it is unknown.
+        is_conflict_count_exact: False if there are too many conflicts to count. `conflict_count`
+            and `hidden_bytes` are then lower bounds.
     """
 
     region: str
@@ -167,6 +171,8 @@ class GeoView(msgspec.Struct, frozen=True):
     pending_grants: int = 0
     guarantees: GuaranteesView | None = None
     setting_conflict_count: int = 0
+    hidden_bytes: int | None = None
+    is_conflict_count_exact: bool = True
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
@@ -200,6 +206,7 @@ class _IndexState(NamedTuple):
     pending_grants: int
     guarantees: GuaranteesView | None
     setting_conflict_count: int
+    hidden_bytes: int | None
 
 
 def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
@@ -228,7 +235,18 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
         pending_summary(snapshot).count,
         _view_guarantees(snapshot, settings),
         len(list_setting_conflicts(snapshot)),
+        _hidden_bytes([value for _, value in conflicts]),
     )
+
+
+def _hidden_bytes(rows: list[bytes]) -> int | None:
+    """Returns the size of the hidden versions, or None if a result of 0 would prove nothing."""
+    try:
+        conflicts = CONFLICT.decode_all(rows)
+    except (CorruptionError, UnknownFormatError):
+        return None
+    size_bytes = sum(each.metadata.size_bytes for each in conflicts if each.is_hidden)
+    return size_bytes if size_bytes or len(rows) < _CONFLICTS_COUNTED_MAX else None
 
 
 def _describe_pending(pending: PendingBacklog) -> str:
@@ -273,6 +291,8 @@ def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader)
         index_state.pending_grants,
         index_state.guarantees,
         index_state.setting_conflict_count,
+        hidden_bytes=index_state.hidden_bytes,
+        is_conflict_count_exact=index_state.conflict_count < _CONFLICTS_COUNTED_MAX,
     )
 
 

@@ -6,7 +6,6 @@ No story is written for one of them. `on_release` shows that random seeds find t
 from __future__ import annotations
 
 import sys
-from collections import defaultdict
 
 from rucket_platform.histories.regions.breach import Rule
 from rucket_platform.histories.regions.calls import ABSENT, ACL, Kind
@@ -97,7 +96,7 @@ ANOMALIES = {
 
 def main(seeds):
     """Runs seeds until each anomaly has appeared. Returns 1 if one of them does not."""
-    found = defaultdict(list)
+    found = set()
     for seed, result in run_seeds(seeds):
         for breach in result.breaches:
             calls = breach.calls
@@ -105,14 +104,13 @@ def main(seeds):
                 result.schedule.is_healthy(call.started_s, call.ended_s) for call in calls
             )
             for name, matches in ANOMALIES.items():
-                if len(calls) > 1 and matches(breach, is_healthy):
-                    if not found[name]:
-                        print(f"Seed {seed} finds that {name}.\n  {breach}", flush=True)
-                    found[name].append(seed)
+                if name not in found and len(calls) > 1 and matches(breach, is_healthy):
+                    print(f"Seed {seed} finds that {name}.\n  {breach}", flush=True)
+                    found.add(name)
         if len(found) == len(ANOMALIES):
             print(f"Seeds {seeds.start} to {seed} have found all {len(ANOMALIES)} anomalies.")
             return 0
-    for name in ANOMALIES.keys() - found.keys():
+    for name in ANOMALIES.keys() - found:
         print(f"No seed finds that {name}.")
     return 1
 

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.client import Client
 
 _NOT_ITS_BUCKET: Final = ("NoSuchBucket", "AccessDenied", "MethodNotAllowed")
+_SETTINGS: Final = ((POLICY, PUBLIC), (POLICY, DENYING), (LIFECYCLE, EXPIRING))
 _NAME_COUNT: Final = 2
 _EXPIRY_POLL_S: Final = 0.5
 _EXPIRY_POLL_COUNT: Final = 30
@@ -59,6 +60,8 @@ class NamesakeStory(Story):
         self.owners = [ROOT]
         self._names = [f"{name}-{number}" for number in range(_NAME_COUNT)]
         self._objects: dict[str, list[Call]] = {each: [] for each in self._names}
+        # A story with few kinds of settings gets further with each kind.
+        self._settings = source.sample(_SETTINGS, source.choice((1, 1, 1, 2, 3)))
         self._has_rules = self._has_canary = False
         self._step_count = 0
 
@@ -84,20 +87,18 @@ class NamesakeStory(Story):
         bucket = self._bucket(name, self.random.choice((usual, usual, *self.owners)))
         if self.chance(0.35):
             await self._remove(bucket, region)
-            if self.chance(0.4):
+            if self.chance(0.5):
                 return
         # An owner who creates a bucket twice may get status 200, which would hide the old bucket.
-        if (await bucket.list_versions(region)).is_refused:
+        if is_new := (await bucket.list_versions(region)).is_refused:
             await create_bucket(bucket, region)
-        if self.chance(0.5):
+        if self.chance(0.6 if is_new else 0.2):
             await self._configure(bucket, region)
         if self.chance(0.7):
             await self._put(bucket, region)
 
     async def _configure(self, bucket: Bucket, region: str) -> None:
-        item, value = self.random.choice(
-            ((POLICY, PUBLIC), (POLICY, DENYING), (LIFECYCLE, EXPIRING))
-        )
+        item, value = self.random.choice(self._settings)
         self._has_rules |= item == LIFECYCLE
         await store(bucket, region, item, value)
         if value == DENYING:
@@ -115,8 +116,8 @@ class NamesakeStory(Story):
 
     async def _remove(self, bucket: Bucket, region: str) -> None:
         """Deletes some settings, usually the objects that the region lists, and the bucket."""
-        for item in (POLICY, LIFECYCLE):
-            if self.chance(0.5):
+        for item, _ in self._settings:
+            if self.chance(0.6):
                 await store(bucket, region, item, ABSENT)
         if self.chance(0.8):
             for entry in (await bucket.list_versions(region)).entries:

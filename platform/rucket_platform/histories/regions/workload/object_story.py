@@ -32,7 +32,11 @@ if TYPE_CHECKING:
 _KEYS: Final = ("a", "b", "c", "d", "e")
 _INITIAL_KEY_COUNT: Final = 4
 _SIZES_BYTES: Final = (0, 0, 0, 5000)
-_VALUES: Final = {TAGS: (ABSENT, "red", "blue"), ACL: (ABSENT, PUBLIC), HOLD: (ABSENT, ON, ON)}
+_VALUES: Final = {
+    TAGS: (ABSENT, "red", "blue"),
+    ACL: (ABSENT, ABSENT, PUBLIC),
+    HOLD: (ABSENT, ON, ON),
+}
 
 
 class ObjectStory(Story):
@@ -81,7 +85,7 @@ class ObjectStory(Story):
 
     async def _change(self, region: str, key: str) -> None:
         versions, is_locked = self._versions[key], OBJECT_LOCK in self._enabled
-        choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL]
+        choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL, ACL]
         choices += ["delete version"] * 2 * bool(versions) + [HOLD] * 5 * is_locked
         match self.random.choice(choices):
             case "put":
@@ -114,7 +118,7 @@ class ObjectStory(Story):
             await self._delete_version(await self.move_on(), key)
 
     async def _put(self, region: str, key: str) -> None:
-        attributes = {name: self.random.choice(_VALUES[name]) for name in (TAGS, ACL)}
+        attributes = {TAGS: self.random.choice(_VALUES[TAGS]), ACL: PUBLIC * self.chance(0.6)}
         is_bulk = bool(self._changed) and self.chance(0.08)
         size_bytes = (
             self.client.sites.bulk_size_bytes if is_bulk else self.random.choice(_SIZES_BYTES)

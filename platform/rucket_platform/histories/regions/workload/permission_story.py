@@ -72,14 +72,31 @@ class PermissionStory(Story):
         if self.chance(0.3):
             await self._publish()
             return
-        setting = self.random.choice(list(self.values))
-        if self.chance(0.1):
+        setting = self.random.choice(
+            [*self.values, *(it.requires[0][:2] for it in self.permissions)]
+        )
+        if self.chance(0.4):
+            await self._roll_back(setting)
+            return
+        if self.chance(0.15):
             changes = [self.change(it, setting, self._next_value(setting)) for it in self.regions]
             await self.client.sites.gather(changes)
         for _ in range(self.random.randint(1, 3)):
             await self.change(await self.move_on(), setting, self._next_value(setting))
             if self.chance(0.4):
                 await self._confirm(self.random.choice(self.regions), setting)
+
+    async def _roll_back(self, setting: Setting) -> None:
+        """Changes a setting, and stores the previous value again."""
+        previous = self._last_value(setting)
+        others = [value for value in self.values[setting] if value != previous]
+        await self.change(await self.move_on(), setting, self.random.choice(others))
+        if previous in self.values[setting]:
+            await self.change(await self.move_on(), setting, previous)
+        await self._confirm(self.random.choice(self.regions), setting)
+
+    def _last_value(self, setting: Setting) -> str:
+        return self._sent.get(setting, [ABSENT])[-1]
 
     def _next_value(self, setting: Setting) -> str:
         """Often returns the last value, or the value before it."""
@@ -101,7 +118,7 @@ class PermissionStory(Story):
             return
         subject, item, granting = self.random.choice(changeable)
         values = self.values[subject, item]
-        if self._sent.get((subject, item), [ABSENT])[-1] in granting:
+        if self._last_value((subject, item)) in granting:
             closing = self.random.choice([it for it in values if it not in granting])
             await self.change(await self.move_on(), (subject, item), closing)
         await self.remove_data(permission.key)

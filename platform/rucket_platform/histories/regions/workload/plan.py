@@ -34,6 +34,7 @@ _WEIGHTS: Final = {
     "settings": 3,
     "identities": 3,
     "namesakes": 2,
+    "two-owners": 2,
 }
 _STORY_COUNT: Final = 3
 _SILENT_RATE: Final = 0.3

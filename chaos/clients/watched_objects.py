@@ -9,7 +9,7 @@ import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import TYPE_CHECKING
@@ -26,6 +26,7 @@ from chaos.clients.redundancy import (
 )
 from chaos.clients.workload import connect
 from chaos.errors import ChaosError
+from chaos.system.fragment_files import FragmentFiles
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.wait import poll
 
@@ -51,6 +52,7 @@ _THREAD_COUNT = 3
 _WRITE_ROUNDS = 3
 _CONFIRMATIONS = 2
 _SAMPLE_PAUSE_S = 0.05
+_SCAN_PAUSE_S = 2.0
 _MOVE_TIMEOUT_S = 120.0
 _REPAIR_TIMEOUT_S = 60.0
 _CLEANUP_TIMEOUT_S = 90.0
@@ -89,6 +91,7 @@ class WatchedObjects:
         self._awaits_cleanup = rebalance.awaits_cleanup
         self._request_counter = itertools.count()
         self._complete_at_s: dict[str, float] = {}
+        self._in_use_at_s: dict[str, float] = {}
         large = zip(range(rebalance.object_count), itertools.cycle(_LARGE_SIZES_BYTES))
         self.observations = Observations(
             {f"watched/large-{number}": size_bytes for number, size_bytes in large}
@@ -123,25 +126,53 @@ class WatchedObjects:
 
     @contextmanager
     def sampling(self) -> Iterator[None]:
-        """Sample the objects in background threads for as long as the context is open."""
-        stopping = threading.Event()
+        """Sample the objects and watch their files for as long as the context is open.
 
-        keys = list(self.observations.objects)
+        Replicas are packed into segments, and only samples can show their loss. The replicated
+        objects therefore have a sampler of their own.
+        """
+        stopping, objects = threading.Event(), self.observations.objects
+        coded = {key: it.first for key, it in objects.items() if is_erasure_coded(it.first)}
+        groups = [list(coded)[first::_THREAD_COUNT] for first in range(_THREAD_COUNT)]
+        groups.append([key for key in objects if key not in coded])
+        files = FragmentFiles(self._cluster.directories(), {it.blob_id for it in coded.values()})
 
-        def run(first: int) -> None:
-            for key in itertools.cycle(keys[first::_THREAD_COUNT]):
+        def scan() -> None:
+            while not stopping.wait(_SCAN_PAUSE_S):
+                files.scan()
+
+        def run(keys: list[str]) -> None:
+            for key in itertools.cycle(keys):
                 if stopping.wait(_SAMPLE_PAUSE_S):
                     return
                 self.sample(key)
 
-        with ThreadPoolExecutor(_THREAD_COUNT, thread_name_prefix="chaos-sampler") as threads:
-            samplers = [threads.submit(run, first) for first in range(_THREAD_COUNT)]
+        with (
+            closing(files),
+            ThreadPoolExecutor(len(groups) + 1, thread_name_prefix="chaos-sampler") as threads,
+        ):
+            files.scan()
+            samplers = [threads.submit(scan), *(threads.submit(run, keys) for keys in groups)]
             try:
                 yield
             finally:
                 stopping.set()
             for sampler in samplers:
                 sampler.result()
+            files.scan()
+            for key, blob in coded.items():
+                self._check_files(key, blob, files)
+
+    def _check_files(self, key: str, blob: BlobLocation, files: FragmentFiles) -> None:
+        """Record a loss of fragments, unless the object may have been re-encoded by then."""
+        fragment_count = sum(map(int, blob.layout.split("+")))
+        if files.file_count(blob.blob_id) < fragment_count:
+            raise ChaosError(f"The fragments of {key} were not found on the nodes' disks.")
+        gap = files.first_gap(blob.blob_id, fragment_count)
+        if gap is not None and gap.started_s < self._in_use_at_s.get(blob.blob_id, 0):
+            spare_count = self.observations.objects[key].target_spare_count - gap.missing_count
+            where = f"the disks lacked fragments for {gap.ended_s - gap.started_s:.2f} s"
+            self.observations.drops.setdefault(key, (spare_count, where))
 
     def sample(self, key: str) -> None:
         """Look up where an object is stored, and record any decrease in its redundancy.
@@ -151,6 +182,7 @@ class WatchedObjects:
         """
         tracked, started_s = self.observations.objects[key], time.monotonic()
         down: set[str] = set()
+        wall_s = time.time()
         try:
             admin = self._next_admin()
             (blob,) = admin.locate(self._bucket, key)
@@ -169,6 +201,7 @@ class WatchedObjects:
         if spare_count < lowest:
             self.observations.drops[key] = (spare_count, describe(blob))
         tracked.record(blob, down)
+        self._in_use_at_s[blob.blob_id] = wall_s
         self.observations.sample_counts[key] = self.observations.sample_counts.get(key, 0) + 1
         if is_complete(blob) or spare_count < 0:  # Do not wait for a lost object.
             self._complete_at_s[key] = started_s

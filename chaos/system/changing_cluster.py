@@ -15,6 +15,7 @@ from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+    from pathlib import Path
 
     from rucket_platform.targets.local_server import LocalServer
 
@@ -41,6 +42,10 @@ class ChangingCluster:
     def admins(self) -> list[AdminClient]:
         """An admin client for each node that has been started."""
         return [AdminClient(target.connection()) for target in self.targets]
+
+    def directories(self) -> list[Path]:
+        """The directory of each node, including the nodes that join later."""
+        return [server.plan.directory for server in self._servers]
 
     def logs(self) -> dict[str, bytes]:
         """The log of each node that has been started, by name."""

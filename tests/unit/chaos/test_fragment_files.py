@@ -1,6 +1,5 @@
 """A loss of fragments is found even if no scan runs while it lasts."""
 
-import time
 from contextlib import closing
 
 import pytest
@@ -28,9 +27,8 @@ def files(nodes):
 
 def test_a_fragment_that_is_removed_before_its_copy_arrives_leaves_a_gap(nodes, files):
     (nodes[0] / "blob").unlink()
-    removed_s = time.time()
-    wait_until(lambda: time.time() > removed_s + 0.1, "the clock has advanced")
-    (nodes[2] / "blob").touch()
+    removed_s, copy = nodes[0].stat().st_mtime, nodes[2] / "blob"
+    wait_until(lambda: copy.touch() or copy.stat().st_ctime > removed_s + 0.1, "the copy is late")
     files.scan()
 
     gap = files.first_gap("blob", 2)

@@ -53,7 +53,7 @@ _POLLS_PER_PASS: Final = 6
 class NamesakeStory(Story):
     """All buckets belong to one owner. Each round starts with a new name."""
 
-    steps_per_round = 5
+    steps_per_round = 4
 
     def __init__(self, client: Client, name: str, source: random.Random) -> None:
         super().__init__(client, name, source)
@@ -69,7 +69,7 @@ class NamesakeStory(Story):
     async def set_up(self) -> None:
         self.client.history.contested_names.update(self._names)
         for name in self._names:
-            if self.chance(0.5):
+            if self.chance(0.6):
                 bucket = self._bucket(name, self.random.choice(self.owners))
                 await create_bucket(bucket, self.region)
                 await self._configure(bucket, self.region)
@@ -88,6 +88,7 @@ class NamesakeStory(Story):
         if self.chance(0.35):
             await self._remove(bucket, region)
             if self.chance(0.5):
+                await self._put(bucket, await self.move_on())
                 return
         # An owner who creates a bucket twice may get status 200, which would hide the old bucket.
         if is_new := (await bucket.list_versions(region)).is_refused:

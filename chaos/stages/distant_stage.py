@@ -89,10 +89,15 @@ def distant_regions(modes: Sequence[RegionMode]) -> Iterator[DistantRegions]:
             members = [node for node in nodes if node.region == region]
             addresses = [f"{region}={_HOST}:{node.geo_port}" for node in members]
             addresses += [f"{it.target}={_HOST}:{it.port}" for it in routes if it.source == region]
-            geo = {"regions": addresses, "secret": geo_secret, "max_bytes_per_s": LINK_BYTES_PER_S}
+            geo: dict[str, SettingValue] = {
+                "regions": addresses,
+                "secret": geo_secret,
+                "max_bytes_per_s": LINK_BYTES_PER_S,
+            }
             shared = _shared_sections(mode, members, stack)
             for node in members:
-                sections = {**shared, "geo": {**geo, "bind": f"{_HOST}:{node.geo_port}"}}
+                sections = dict(shared)
+                sections["geo"] = {**geo, "bind": f"{_HOST}:{node.geo_port}"}
                 if "cluster" in sections:
                     sections["cluster"] = {**sections["cluster"], "node_id": node.name}
                 plan = plan_server(

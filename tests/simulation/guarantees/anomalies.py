@@ -59,9 +59,10 @@ def _published_by_namesake(breach, is_healthy):
     return breach.rule is Rule.FOREIGN_GRANT and not is_healthy
 
 
-def _erased_by_deleted_rule(breach, _is_healthy):
+def _erased_by_deleted_rule(breach, is_healthy):
     rules = [call for call in breach.calls if call.kind is Kind.SET]
-    return breach.rule is Rule.OBJECT_ERASED and bool(rules) and rules[-1].value == ABSENT
+    was_deleted = bool(rules) and rules[-1].value == ABSENT
+    return breach.rule is Rule.OBJECT_ERASED and was_deleted and not is_healthy
 
 
 def _destroyed_original(breach, _is_healthy):

@@ -134,7 +134,7 @@ class Bucket:
     ) -> None:
         """Changes the tags, the ACL or the legal hold of the newest version, or of a named one."""
         path, suffix = self._path(key), f"&versionId={version}" * bool(version)
-        refusals = _MISSING
+        refusals: tuple[str, ...] = _MISSING
         if attribute == ACL:
             headers = {"x-amz-acl": "public-read" if value else "private"}
             action, request = "PutObjectAcl", s3("PUT", f"{path}?acl={suffix}", headers=headers)

@@ -101,7 +101,9 @@ from rucket.state.rules import (
 )
 from rucket.state.rules.abandoned_blobs import abandon_blobs, late_commit_refusal
 from rucket.state.versions import tombstones
+from rucket.state.versions.blind_deletions import may_delete_blindly
 from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS, Removal
+from rucket.state.versions.home_leases import lease_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -133,8 +135,10 @@ def apply_entries(
         is_noop = outcome is not None
         if outcome is None:
             removal = Removal(entry.hlc, rows, REMOVAL_LIMITS[entry.payload[0]])
-            outcome = late_commit_refusal(command, rows) or encryption_rules.key_refusal(
-                command, rows
+            outcome = (
+                late_commit_refusal(command, rows)
+                or encryption_rules.key_refusal(command, rows)
+                or lease_refusal(command, entry.hlc, rows)
             )
             if outcome is None:
                 outcome = apply_command(command, entry.hlc, rows, removal)
@@ -147,7 +151,9 @@ def apply_entries(
                 _update_derived_rows(command, entry, rows)
             recent.record(rows, entry.sequence_number, command.commit_id, outcome)
             is_noop = not took_effect(command, outcome)
-            if not is_noop:
+            if not is_noop or (
+                isinstance(outcome, Committed) and may_delete_blindly(rows, command)
+            ):
                 record_removal(command, entry.hlc, rows)
             if isinstance(decoded, Audited) and not is_noop:
                 store_record(decoded, entry.hlc, rows)

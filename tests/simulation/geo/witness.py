@@ -119,6 +119,9 @@ class RegionWitness(EventWitness):
         super()._add(entry)
         after = self._versions_near(command)
         self.replaced |= before.keys() - after.keys()
+        is_request = isinstance(command, DeleteObject) and command.expiration is None
+        if is_request and command.version is not None and command.version not in before:
+            self.replaced.add(command.version)  # The client named a version that has not arrived.
         self.made |= {name: after[name] for name in after.keys() - before.keys()}
         place = entry.sequence_number
         if is_identity and not noops_between(self._rows, place, place):

@@ -69,6 +69,7 @@ POST /_geo/verify                                              admin:CompareRegi
 POST /_geo/resolve                                             admin:ResolveRegionGaps data
 POST /_geo/join                                                admin:JoinRegions
 GET /_geo/conflicts?bucket=data                                admin:ListConflicts data
+POST /_geo/conflicts/erase                                     admin:EraseConflicts data
 POST /_geo/conflicts/restore                                   admin:RestoreConflict data
 GET /_geo/buckets/{name}                                       admin:GetBucketPlacement data
 PUT /_geo/buckets/{name}                                       admin:SetBucketPlacement data
@@ -140,6 +141,7 @@ BODIES = {
     "POST /_admin/v1/service-keys": {"user": "alice"},
     "PATCH /_admin/v1/service-keys/{access_key_id}": {},
     "POST /_geo/resolve": {"action": "delete", "bucket": "data"},
+    "POST /_geo/conflicts/erase": {"bucket": "data"},
     "POST /_geo/conflicts/restore": {"bucket": "data", "key": "k", "id": "1"},
     "PATCH /_admin/v1/account/users/{name}": {"disabled": True},
     "POST /_admin/v1/account/policy/simulate": {"action": "s3:ListBucket", "bucket": "data"},

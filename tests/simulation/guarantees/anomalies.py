@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import ABSENT, ACL, Kind
+from rucket_platform.histories.regions.calls import ABSENT, ACL, DENYING, Kind
 from tests.simulation.guarantees.run import run_seeds
 from tests.simulation.seeds import parse_seeds
 
@@ -56,7 +56,7 @@ def _lost_withdrawal(breach, _is_healthy):
 
 
 def _published_by_namesake(breach, is_healthy):
-    return breach.rule is Rule.FOREIGN_GRANT and not is_healthy
+    return breach.rule is Rule.FOREIGN_GRANT and not is_healthy and bool(breach.calls[-1].found)
 
 
 def _erased_by_deleted_rule(breach, is_healthy):
@@ -71,7 +71,11 @@ def _destroyed_original(breach, _is_healthy):
 
 
 def _deny_lost_by_renaming(breach, _is_healthy):
-    return breach.rule is Rule.DENY_LOST and breach.calls[0].subject != breach.calls[-1].subject
+    return (
+        breach.rule is Rule.DENY_LOST
+        and breach.calls[0].subject != breach.calls[-1].subject
+        and any(call.value == DENYING for call in breach.calls)
+    )
 
 
 def _exposed_by_other_region(breach, is_healthy):

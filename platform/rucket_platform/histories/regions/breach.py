@@ -42,7 +42,7 @@ class Rule(enum.Enum):
     FOREIGN_OWNER = 6, "an object is in the bucket of another owner"
     OBJECT_ERASED = 6, "an object is erased without a request or a rule of its bucket"
     SETTING_RETURNS = 6, "a deleted setting returns with its bucket"
-    DENY_LOST = 6, "a Deny stops applying when two buckets with one name meet"
+    DENY_LOST = 6, "a Deny or a public access block stops applying when two buckets meet"
     ORIGINAL_DESTROYED = 6, "a version that a region held when it enabled versioning is lost"
     DELETED_DATA_EXPOSED = 7, "a grant exposes data that was already deleted or overwritten"
     TWO_WINNERS = 10, "two conditional writes with the same condition take effect"

@@ -6,7 +6,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import HOLD, OBJECT_LOCK, PLACEMENT, Kind
+from rucket_platform.histories.regions.calls import LOCKS, OBJECT_LOCK, PLACEMENT, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -52,7 +52,9 @@ def _needs_other_regions(evidence: Evidence, call: Call) -> bool:
     if _has(evidence, call, PLACEMENT):
         return True
     concerns_lock = (
-        call.kind is Kind.DELETE_VERSION or call.action == "DeleteObjects" or call.attribute == HOLD
+        call.kind is Kind.DELETE_VERSION
+        or call.action == "DeleteObjects"
+        or call.attribute in LOCKS
     )
     return concerns_lock and _has(evidence, call, OBJECT_LOCK)
 

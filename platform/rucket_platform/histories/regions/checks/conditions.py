@@ -1,7 +1,6 @@
 """Guarantee 10: the conditional writes to a ``Global`` bucket have one winner.
 
-Clients send conditional writes only to such buckets, and never delete those keys. A condition
-therefore holds at most once.
+Clients never delete the keys of such a bucket, so a condition holds at most once.
 """
 
 from __future__ import annotations
@@ -9,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import Kind
+from rucket_platform.histories.regions.calls import PLACEMENT, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,7 +20,9 @@ if TYPE_CHECKING:
 
 def check(evidence: Evidence) -> Iterator[Breach]:
     """Checks each group of writes with the same key and condition."""
-    for key in evidence.keys.values():
+    for (bucket, _), key in evidence.keys.items():
+        if not (key.calls and _is_known_as_global(evidence, bucket, key.calls[0])):
+            continue
         races: dict[str, list[Call]] = {}
         for write in key.of_kind(Kind.WRITE):
             if write.expected is not None:
@@ -42,3 +43,15 @@ def check(evidence: Evidence) -> Iterator[Breach]:
                     it in sources or (it.is_done and key.precedes(it, sources[0])) for it in rivals
                 ):
                     yield Rule.NO_WINNER.broken_by(*sources, refused)
+
+
+def _is_known_as_global(evidence: Evidence, bucket: str, call: Call) -> bool:
+    """Whether all regions certainly knew before a call that a bucket is ``Global``."""
+    return any(
+        placement.is_done
+        and all(
+            evidence.order.has_arrived(placement, it, call.started_s)
+            for it in evidence.schedule.regions
+        )
+        for placement in evidence.setting(bucket, PLACEMENT).writes[1:]
+    )

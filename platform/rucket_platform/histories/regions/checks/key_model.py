@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket_platform.histories.regions.calls import ABSENT, HOLD, Kind
+from rucket_platform.histories.regions.calls import ABSENT, LOCKS, Kind
 from rucket_platform.histories.regions.order import INITIAL
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class KeyModel:
     def is_final(self, removal: Call, change: Call) -> bool:
         """Whether a deletion by ID must have removed a version. A lock may keep the version."""
         is_lockable = any(
-            call.attribute == HOLD and call.value and not call.is_refused
+            call.attribute in LOCKS and call.value and not call.is_refused
             for call in self.of_kind(Kind.SET_ATTRIBUTE)
             if call.version in {"", change.version} and not self._order.saw(removal, call)
         )

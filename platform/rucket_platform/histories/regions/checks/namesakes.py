@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.regions.breach import Rule
 from rucket_platform.histories.regions.calls import (
     ACL,
+    BLOCK,
     DENYING,
     EXPIRING,
     LIFECYCLE,
     POLICY,
+    PRIVATE,
     PUBLIC,
     QUERIES,
     Kind,
@@ -37,9 +40,13 @@ def check(evidence: Evidence) -> Iterator[Breach]:
             yield from _check_bucket_deletions(model, write)
             yield from _check_listings(evidence, model, write)
             for probe in model.of_kind(Kind.PROBE):
-                if probe.is_done and probe.found == write.value:
-                    is_open = write.attributes.get(ACL) == PUBLIC
-                    yield from (_check_deny if is_open else _check_grant)(model, write, probe)
+                if any(entry.item == write.item for entry in probe.entries):
+                    yield from _check_grant(model, write, probe, ACL)
+                elif probe.found == write.value and write.attributes.get(ACL) == PUBLIC:
+                    yield from _check_guards(model, write, probe)
+                elif probe.found == write.value:
+                    yield from _check_grant(model, write, probe, POLICY)
+        yield from _check_suspensions(evidence, model, name)
 
 
 def _check_existence(model: NameModel) -> Iterator[Breach]:
@@ -141,13 +148,14 @@ def _may_expire(model: NameModel, write: Call, from_s: float, until_s: float) ->
     )
 
 
-def _check_grant(model: NameModel, write: Call, probe: Call) -> Iterator[Breach]:
+def _check_grant(model: NameModel, write: Call, probe: Call, item: str) -> Iterator[Breach]:
+    """Checks that a public setting of the object's own bucket explains a probe's success."""
     grants = [
         call
         for call in model.of_kind(Kind.SET)
-        if call.value == PUBLIC and call.started_s <= probe.ended_s
+        if (call.item, call.value) == (item, PUBLIC) and call.started_s <= probe.ended_s
     ]
-    own = [it for it in grants if it.item == POLICY and model.may_cover(it, write)]
+    own = [grant for grant in grants if model.may_cover(grant, write)]
     replacements = [model.replacement(grant, [probe.region], probe.started_s) for grant in own]
     if not own:
         creations = [it for call in (write, *grants[-1:]) for it in model.buckets(call)]
@@ -158,19 +166,43 @@ def _check_grant(model: NameModel, write: Call, probe: Call) -> Iterator[Breach]
         yield rule.broken_by(write, own[-1], *filter(None, replacements[-1:]), probe)
 
 
-def _check_deny(model: NameModel, write: Call, probe: Call) -> Iterator[Breach]:
-    """Checks the read of an object whose own ACL is public."""
+def _check_guards(model: NameModel, write: Call, probe: Call) -> Iterator[Breach]:
+    """Checks the read of an object with a public ACL, which a Deny or a block must prevent."""
     order = model.order
-    policies = model.settings(POLICY, write.actor)
-    for deny in policies:
-        if not (deny.is_done and deny.value == DENYING and order.saw(probe, deny)):
+    for item in (POLICY, BLOCK):
+        settings = model.settings(item, write.actor)
+        guards = [it for it in settings if it.value == DENYING or (item == BLOCK and it.value)]
+        # A setting of another bucket with the same name must not lift the guard.
+        rivals = [it for it in settings if it not in guards and model.may_cover(it, write)]
+        for guard in guards:
+            if (
+                guard.is_done
+                and order.saw(probe, guard)
+                and model.is_same_bucket(guard, write)
+                and all(order.saw(guard, it) or it.started_s > probe.ended_s for it in rivals)
+            ):
+                is_settled = order.quiet_since_s(probe) is not None
+                rule = Rule.DENY_LOST if is_settled else Rule.RESTRICTION_IGNORED
+                yield rule.broken_by(write, guard, probe)
+                return
+
+
+def _check_suspensions(evidence: Evidence, model: NameModel, name: str) -> Iterator[Breach]:
+    """Checks that a public policy works, unless a conflict of its bucket is listed."""
+    order = model.order
+    for query in model.of_kind(Kind.GET):
+        report = evidence.report_at(query)
+        if report is None or (query.subject, query.item, query.found) != (name, POLICY, PUBLIC):
             continue
-        # The policy of another bucket with the same name must not lift the Deny.
-        rivals = [it for it in policies if it.value != DENYING and model.may_cover(it, write)]
-        if model.is_same_bucket(deny, write) and all(
-            order.saw(deny, rival) or rival.started_s > probe.ended_s for rival in rivals
-        ):
-            is_settled = order.quiet_since_s(probe) is not None
-            rule = Rule.DENY_LOST if is_settled else Rule.RESTRICTION_IGNORED
-            yield rule.broken_by(write, deny, probe)
-            return
+        is_listed = any(entry.reason and entry.subject == name for entry in report.entries)
+        if is_listed or model.settings(BLOCK, query.actor):
+            continue
+        for probe in model.calls:
+            if (
+                (probe.kind, probe.subject, probe.status)
+                == (Kind.PROBE, name, HTTPStatus.FORBIDDEN)
+                and probe.item.startswith(PRIVATE)
+                and order.quiet_since_s(probe) == order.quiet_since_s(query)
+            ):
+                yield Rule.GRANT_IGNORED.broken_by(query, probe)
+                return

@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import ENABLED, HOLD, VERSIONING, Kind
+from rucket_platform.histories.regions.calls import ENABLED, LOCKS, VERSIONING, Kind
 from rucket_platform.histories.regions.checks.attributes import possible_values
 
 if TYPE_CHECKING:
@@ -60,9 +60,10 @@ def _check_version(
     elif not removals:
         yield Rule.VERSION_LOST.broken_by(write, listing)
     elif write.value:
-        holds = possible_values(key, evidence.order, write, HOLD, listing)
-        if all(holds.values()):
-            yield Rule.LOCK_DEFEATED.broken_by(write, *holds, *removals, listing)
+        for lock in LOCKS:
+            values = possible_values(key, evidence.order, write, lock, listing)
+            if all(values.values()):
+                yield Rule.LOCK_DEFEATED.broken_by(write, *values, *removals, listing)
 
 
 def _check_loss(evidence: Evidence, key: KeyModel, write: Call, listing: Call) -> Iterator[Breach]:

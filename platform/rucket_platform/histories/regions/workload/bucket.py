@@ -12,8 +12,10 @@ from rucket_platform.histories.regions.calls import (
     ACL,
     ANONYMOUS,
     HOLD,
+    LOCKS,
     ON,
     PUBLIC,
+    RETENTION,
     ROOT,
     TAGS,
     Call,
@@ -38,6 +40,10 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.sites import Response
 
 _MISSING: Final = ("NoSuchKey", "NoSuchVersion", "MethodNotAllowed")
+_RETENTION: Final = (
+    "<Retention><Mode>GOVERNANCE</Mode>"
+    "<RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>"
+)
 _DENIED: Final = ("AccessDenied", "InvalidAccessKeyId")
 _CONDITION_FAILED: Final = ("PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey")
 
@@ -132,16 +138,19 @@ class Bucket:
     async def set_attribute(
         self, region: str, key: str, attribute: str, value: str, version: str = ""
     ) -> None:
-        """Changes the tags, the ACL or the legal hold of the newest version, or of a named one."""
+        """Changes the tags, the ACL or a lock of the newest version, or of a named one."""
         path, suffix = self._path(key), f"&versionId={version}" * bool(version)
-        refusals: tuple[str, ...] = _MISSING
+        # A region may not know of Object Lock yet.
+        refusals = _MISSING + ("InvalidRequest",) * (attribute in LOCKS)
         if attribute == ACL:
             headers = {"x-amz-acl": "public-read" if value else "private"}
             action, request = "PutObjectAcl", s3("PUT", f"{path}?acl={suffix}", headers=headers)
         elif attribute == HOLD:
             body = f"<LegalHold><Status>{'ON' if value else 'OFF'}</Status></LegalHold>"
             action, request = "PutObjectLegalHold", s3("PUT", f"{path}?legal-hold={suffix}", body)
-            refusals += ("InvalidRequest",)  # The region does not know of Object Lock yet.
+        elif attribute == RETENTION:
+            action = "PutObjectRetention"
+            request = s3("PUT", f"{path}?retention={suffix}", _RETENTION)
         elif value:
             body = tagging(value)
             action, request = "PutObjectTagging", s3("PUT", f"{path}?tagging={suffix}", body)
@@ -158,17 +167,17 @@ class Bucket:
         return call
 
     async def get_attribute(self, region: str, key: str, attribute: str) -> None:
-        """Reads the tags or the legal hold of an object that exists, or tries its ACL."""
+        """Reads the tags or a lock of an object that exists, or tries its ACL."""
         path = self._path(key)
         if attribute == TAGS:
             call = self.call(Kind.READ_ATTRIBUTE, "GetObjectTagging", region, key)
             response = await self.client.send(call, s3("GET", f"{path}?tagging="))
             call.found = element(response.body.decode(), "Value")
-        elif attribute == HOLD:
+        elif attribute in LOCKS:
             call = self.call(Kind.READ_ATTRIBUTE, "HeadObject", region, key)
             response = await self.client.send(call, s3("HEAD", path))
-            is_on = response.headers.get("x-amz-object-lock-legal-hold") == "ON"
-            call.found = ON if is_on else ABSENT
+            name = "x-amz-object-lock-" + ("legal-hold" if attribute == HOLD else "mode")
+            call.found = ON if response.headers.get(name) in {"ON", "GOVERNANCE"} else ABSENT
         else:
             call = self.call(Kind.READ_ATTRIBUTE, "GetObject", region, key, "AccessDenied")
             call.actor = ANONYMOUS
@@ -186,6 +195,9 @@ class Bucket:
         response = await self.client.send(call, s3("GET", self._path(key).rstrip("/")))
         if key:
             _note_object(call, response)
+        elif call.is_done:
+            keys = elements(response.body.decode(), "Key")
+            call.entries = tuple(Entry(self.name, each) for each in keys)
 
     async def list_versions(self, region: str) -> Call:
         """Lists all versions and delete markers. No story has more than one page of them."""

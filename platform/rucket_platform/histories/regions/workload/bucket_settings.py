@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Final
 from rucket_platform.histories.regions.calls import (
     ABSENT,
     ACL,
+    BLOCK,
     DENYING,
     EXPIRING,
     LIFECYCLE,
     OBJECT_LOCK,
     PLACEMENT,
     POLICY,
+    PRIVATE,
     PUBLIC,
     TAGS,
     VERSIONING,
@@ -34,7 +36,6 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.bucket import Bucket
     from rucket_platform.histories.regions.workload.sites import Request
 
-BLOCK: Final = "public-access-block"
 FULL: Final = "full"
 IGNORING: Final = "ignoring"
 """A public access block that accepts public settings, but ignores them."""
@@ -43,7 +44,6 @@ NARROW: Final = "narrow"
 """A policy that opens `OPEN`. The value `PUBLIC` also opens `PRIVATE`."""
 
 OPEN: Final = "open/"
-PRIVATE: Final = "private/"
 GUARDED: Final = "guarded/"
 """The prefix that the policy `DENYING` closes to anonymous clients."""
 

@@ -19,21 +19,29 @@ class GlobalStory(Story):
     """Uses keys as locks, and sometimes changes the home region."""
 
     steps_per_round = 2
+    _is_global = False
 
     @override
     async def set_up(self) -> None:
         await self.create_bucket()
+        if self.chance(0.7):
+            await self._make_global()
+
+    async def _make_global(self) -> None:
+        self._is_global = True
         await make_global(self.bucket, self.region, self.random.choice(self.regions))
 
     @override
     async def step(self) -> None:
+        if not self._is_global:
+            await self._make_global()
         key = self.random.choice(_KEYS)
         read = await self.bucket.get(await self.move_on(), key)
         writes = [
             self._write(region, key, read if read.is_done else None) for region in self.regions
         ]
         if self.chance(0.2):
-            writes.append(make_global(self.bucket, self.region, self.random.choice(self.regions)))
+            writes.append(self._make_global())
         await self.client.sites.gather(writes)
 
     async def _write(self, region: str, key: str, current: Call | None) -> None:

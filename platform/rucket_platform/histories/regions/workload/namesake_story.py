@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 from http import HTTPStatus
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -13,10 +14,12 @@ from rucket_platform.histories.regions.calls import (
     ABSENT,
     ACL,
     ANONYMOUS,
+    BLOCK,
     DENYING,
     EXPIRING,
     LIFECYCLE,
     POLICY,
+    PRIVATE,
     PUBLIC,
     ROOT,
     Call,
@@ -27,7 +30,7 @@ from rucket_platform.histories.regions.workload import bucket_settings
 from rucket_platform.histories.regions.workload.bucket import Bucket
 from rucket_platform.histories.regions.workload.bucket_settings import (
     GUARDED,
-    PRIVATE,
+    IGNORING,
     create_bucket,
     delete_bucket,
     store,
@@ -43,7 +46,13 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.client import Client
 
 _NOT_ITS_BUCKET: Final = ("NoSuchBucket", "AccessDenied", "MethodNotAllowed")
-_SETTINGS: Final = ((POLICY, PUBLIC), (POLICY, DENYING), (LIFECYCLE, EXPIRING))
+_SETTINGS: Final = (
+    (POLICY, PUBLIC),
+    (POLICY, DENYING),
+    (LIFECYCLE, EXPIRING),
+    (ACL, PUBLIC),
+    (BLOCK, IGNORING),
+)
 _NAME_COUNT: Final = 2
 _EXPIRY_POLL_S: Final = 0.5
 _EXPIRY_POLL_COUNT: Final = 30
@@ -61,7 +70,8 @@ class NamesakeStory(Story):
         self._names = [f"{name}-{number}" for number in range(_NAME_COUNT)]
         self._objects: dict[str, list[Call]] = {each: [] for each in self._names}
         # A story with few kinds of settings gets further with each kind.
-        self._settings = source.sample(_SETTINGS, source.choice((1, 1, 1, 2, 3)))
+        self._settings = source.choices(_SETTINGS, (3, 2, 3, 1, 1), k=source.choice((1, 1, 2, 3)))
+        self._items = list(dict.fromkeys(item for item, _ in self._settings))
         self._has_rules = self._has_canary = False
         self._step_count = 0
 
@@ -102,7 +112,7 @@ class NamesakeStory(Story):
         item, value = self.random.choice(self._settings)
         self._has_rules |= item == LIFECYCLE
         await store(bucket, region, item, value)
-        if value == DENYING:
+        if value in {DENYING, IGNORING}:
             await self._put(bucket, region, is_guarded=True)
 
     async def _put(self, bucket: Bucket, region: str, *, is_guarded: bool = False) -> None:
@@ -117,7 +127,7 @@ class NamesakeStory(Story):
 
     async def _remove(self, bucket: Bucket, region: str) -> None:
         """Deletes some settings, usually the objects that the region lists, and the bucket."""
-        for item, _ in self._settings:
+        for item in self._items:
             if self.chance(0.6):
                 await store(bucket, region, item, ABSENT)
         if self.chance(0.8):
@@ -137,16 +147,29 @@ class NamesakeStory(Story):
                     await self._inspect_bucket(Bucket(self.client, entry.subject, owner), region)
 
     async def _inspect_bucket(self, bucket: Bucket, region: str) -> None:
-        for item in (POLICY, LIFECYCLE):
+        for item in self._items:
             await bucket_settings.read(bucket, region, item)
+        if ACL in self._items:
+            await bucket.probe(region, "", ANONYMOUS)
         for entry in (await bucket.list_versions(region)).entries:
             await bucket.probe(region, entry.item, ANONYMOUS)
 
     @override
     async def follow_up(self, conflicts: Sequence[tuple[str, Entry]]) -> bool:
-        """Runs the lifecycle rules, and waits until they have reached a bucket that sorts last."""
+        """Stores some of the suspended settings again, and runs the lifecycle rules."""
+        names = {entry.subject for _, entry in conflicts if entry.reason} & set(self._names)
+        resolved = [name for name in sorted(names) if self.chance(0.5)]
+        for name in resolved:
+            region = await self.move_on()
+            for owner, (item, value) in product(self.owners, dict(self._settings).items()):
+                await store(self._bucket(name, owner), region, item, value)
         if not self._has_rules:
-            return False
+            return bool(resolved)
+        await self._run_rules()
+        return True
+
+    async def _run_rules(self) -> None:
+        """Waits until the lifecycle rules have reached a bucket that sorts last."""
         self._has_rules = False
         client, canary = self.client, f"/{self.name}-z"
         rule = s3("PUT", f"{canary}?lifecycle=", lifecycle(EXPIRING, ""))
@@ -166,8 +189,7 @@ class NamesakeStory(Story):
                 self.region, s3("HEAD", f"{canary}/canary"), client.sites.root
             )
             if response is not None and response.status == HTTPStatus.NOT_FOUND:
-                break
-        return True
+                return
 
 
 class TwoOwnersStory(NamesakeStory):

@@ -14,6 +14,8 @@ from rucket_platform.histories.regions.calls import (
     OBJECT_LOCK,
     ON,
     PUBLIC,
+    RETENTION,
+    SUSPENDED,
     TAGS,
     VERSIONING,
     Kind,
@@ -36,6 +38,7 @@ _VALUES: Final = {
     TAGS: (ABSENT, "red", "blue"),
     ACL: (ABSENT, ABSENT, PUBLIC),
     HOLD: (ABSENT, ON, ON),
+    RETENTION: (ON,),
 }
 
 
@@ -86,7 +89,7 @@ class ObjectStory(Story):
     async def _change(self, region: str, key: str) -> None:
         versions, is_locked = self._versions[key], OBJECT_LOCK in self._enabled
         choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL, ACL]
-        choices += ["delete version"] * 2 * bool(versions) + [HOLD] * 5 * is_locked
+        choices += ["delete version"] * 2 * bool(versions) + [HOLD, HOLD, RETENTION] * 2 * is_locked
         match self.random.choice(choices):
             case "put":
                 await self._put(region, key)
@@ -172,6 +175,17 @@ class LateVersioningStory(ObjectStory):
     """Enables versioning in a bucket that is in use."""
 
     late_settings = (VERSIONING,)
+
+
+class SuspensionStory(ObjectStory):
+    """Enables and suspends versioning in a bucket that is in use."""
+
+    @override
+    async def step(self) -> None:
+        if self.chance(0.5):
+            value = self.random.choice((ENABLED, SUSPENDED))
+            await store(self.bucket, await self.move_on(), VERSIONING, value)
+        await super().step()
 
 
 class LateLockStory(ObjectStory):

@@ -12,6 +12,7 @@ from rucket_platform.histories.regions.workload.global_story import GlobalStory
 from rucket_platform.histories.regions.workload.identity_story import IdentityStory
 from rucket_platform.histories.regions.workload.namesake_story import NamesakeStory, TwoOwnersStory
 from rucket_platform.histories.regions.workload.settings_story import SettingsStory
+from rucket_platform.histories.regions.workload.user_story import UserStory
 
 if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.story import Story
@@ -21,10 +22,12 @@ STORIES: Final[dict[str, type[Story]]] = {
     "versioned": object_story.VersionedStory,
     "locked": object_story.LockedStory,
     "late-versioning": object_story.LateVersioningStory,
+    "suspension": object_story.SuspensionStory,
     "late-lock": object_story.LateLockStory,
     "global": GlobalStory,
     "settings": SettingsStory,
     "identities": IdentityStory,
+    "users": UserStory,
     "namesakes": NamesakeStory,
     "two-owners": TwoOwnersStory,
 }

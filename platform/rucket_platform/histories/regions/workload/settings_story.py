@@ -10,24 +10,25 @@ from rucket_platform.histories.regions.calls import (
     ABSENT,
     ACL,
     ANONYMOUS,
+    BLOCK,
     DENYING,
     ENABLED,
     LIFECYCLE,
     POLICY,
+    PRIVATE,
     PUBLIC,
+    SUSPENDED,
     TAGS,
     VERSIONING,
     Requirement,
 )
 from rucket_platform.histories.regions.workload import bucket_settings
 from rucket_platform.histories.regions.workload.bucket_settings import (
-    BLOCK,
     FULL,
     GUARDED,
     IGNORING,
     NARROW,
     OPEN,
-    PRIVATE,
 )
 from rucket_platform.histories.regions.workload.permission_story import (
     Permission,
@@ -40,7 +41,7 @@ _OPTIONAL_VALUES: Final = {
     BLOCK: (ABSENT, IGNORING, FULL),
     LIFECYCLE: (ABSENT, "logs", "drafts"),
     TAGS: (ABSENT, "red", "blue"),
-    VERSIONING: (ENABLED, "Suspended"),
+    VERSIONING: (ENABLED, SUSPENDED),
 }
 
 

@@ -210,6 +210,7 @@ def test_no_deletion_defeats_a_lock(script, is_kept, rules):
     [((200, 412), set()), ((200, 200), {Rule.TWO_WINNERS}), ((412, 412), {Rule.NO_WINNER})],
 )
 def test_conditional_writes_have_one_winner(script, statuses, rules):
+    script.store("a", "a", "placement")
     for region, status in zip("ab", statuses, strict=True):
         script.put(region, region, expected="", status=status, code="PreconditionFailed")
     assert script.broken_rules() == rules

@@ -6,10 +6,9 @@ No story is written for one of them. `on_release` shows that random seeds find t
 from __future__ import annotations
 
 import sys
-from collections import defaultdict
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import ABSENT, ACL, Kind
+from rucket_platform.histories.regions.calls import ABSENT, ACL, DENYING, Kind
 from tests.simulation.guarantees.run import run_seeds
 from tests.simulation.seeds import parse_seeds
 
@@ -57,12 +56,13 @@ def _lost_withdrawal(breach, _is_healthy):
 
 
 def _published_by_namesake(breach, is_healthy):
-    return breach.rule is Rule.FOREIGN_GRANT and not is_healthy
+    return breach.rule is Rule.FOREIGN_GRANT and not is_healthy and bool(breach.calls[-1].found)
 
 
-def _erased_by_deleted_rule(breach, _is_healthy):
+def _erased_by_deleted_rule(breach, is_healthy):
     rules = [call for call in breach.calls if call.kind is Kind.SET]
-    return breach.rule is Rule.OBJECT_ERASED and bool(rules) and rules[-1].value == ABSENT
+    was_deleted = bool(rules) and rules[-1].value == ABSENT
+    return breach.rule is Rule.OBJECT_ERASED and was_deleted and not is_healthy
 
 
 def _destroyed_original(breach, _is_healthy):
@@ -71,7 +71,11 @@ def _destroyed_original(breach, _is_healthy):
 
 
 def _deny_lost_by_renaming(breach, _is_healthy):
-    return breach.rule is Rule.DENY_LOST and breach.calls[0].subject != breach.calls[-1].subject
+    return (
+        breach.rule is Rule.DENY_LOST
+        and breach.calls[0].subject != breach.calls[-1].subject
+        and any(call.value == DENYING for call in breach.calls)
+    )
 
 
 def _exposed_by_other_region(breach, is_healthy):
@@ -97,7 +101,7 @@ ANOMALIES = {
 
 def main(seeds):
     """Runs seeds until each anomaly has appeared. Returns 1 if one of them does not."""
-    found = defaultdict(list)
+    found = set()
     for seed, result in run_seeds(seeds):
         for breach in result.breaches:
             calls = breach.calls
@@ -105,14 +109,13 @@ def main(seeds):
                 result.schedule.is_healthy(call.started_s, call.ended_s) for call in calls
             )
             for name, matches in ANOMALIES.items():
-                if len(calls) > 1 and matches(breach, is_healthy):
-                    if not found[name]:
-                        print(f"Seed {seed} finds that {name}.\n  {breach}", flush=True)
-                    found[name].append(seed)
+                if name not in found and len(calls) > 1 and matches(breach, is_healthy):
+                    print(f"Seed {seed} finds that {name}.\n  {breach}", flush=True)
+                    found.add(name)
         if len(found) == len(ANOMALIES):
             print(f"Seeds {seeds.start} to {seed} have found all {len(ANOMALIES)} anomalies.")
             return 0
-    for name in ANOMALIES.keys() - found.keys():
+    for name in ANOMALIES.keys() - found:
         print(f"No seed finds that {name}.")
     return 1
 

@@ -14,6 +14,8 @@ from rucket_platform.histories.regions.calls import (
     OBJECT_LOCK,
     ON,
     PUBLIC,
+    RETENTION,
+    SUSPENDED,
     TAGS,
     VERSIONING,
     Kind,
@@ -32,7 +34,12 @@ if TYPE_CHECKING:
 _KEYS: Final = ("a", "b", "c", "d", "e")
 _INITIAL_KEY_COUNT: Final = 4
 _SIZES_BYTES: Final = (0, 0, 0, 5000)
-_VALUES: Final = {TAGS: (ABSENT, "red", "blue"), ACL: (ABSENT, PUBLIC), HOLD: (ABSENT, ON, ON)}
+_VALUES: Final = {
+    TAGS: (ABSENT, "red", "blue"),
+    ACL: (ABSENT, ABSENT, PUBLIC),
+    HOLD: (ABSENT, ON, ON),
+    RETENTION: (ON,),
+}
 
 
 class ObjectStory(Story):
@@ -81,8 +88,8 @@ class ObjectStory(Story):
 
     async def _change(self, region: str, key: str) -> None:
         versions, is_locked = self._versions[key], OBJECT_LOCK in self._enabled
-        choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL]
-        choices += ["delete version"] * 2 * bool(versions) + [HOLD] * 5 * is_locked
+        choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL, ACL]
+        choices += ["delete version"] * 2 * bool(versions) + [HOLD, HOLD, RETENTION] * 2 * is_locked
         match self.random.choice(choices):
             case "put":
                 await self._put(region, key)
@@ -114,7 +121,7 @@ class ObjectStory(Story):
             await self._delete_version(await self.move_on(), key)
 
     async def _put(self, region: str, key: str) -> None:
-        attributes = {name: self.random.choice(_VALUES[name]) for name in (TAGS, ACL)}
+        attributes = {TAGS: self.random.choice(_VALUES[TAGS]), ACL: PUBLIC * self.chance(0.6)}
         is_bulk = bool(self._changed) and self.chance(0.08)
         size_bytes = (
             self.client.sites.bulk_size_bytes if is_bulk else self.random.choice(_SIZES_BYTES)
@@ -168,6 +175,17 @@ class LateVersioningStory(ObjectStory):
     """Enables versioning in a bucket that is in use."""
 
     late_settings = (VERSIONING,)
+
+
+class SuspensionStory(ObjectStory):
+    """Enables and suspends versioning in a bucket that is in use."""
+
+    @override
+    async def step(self) -> None:
+        if self.chance(0.5):
+            value = self.random.choice((ENABLED, SUSPENDED))
+            await store(self.bucket, await self.move_on(), VERSIONING, value)
+        await super().step()
 
 
 class LateLockStory(ObjectStory):

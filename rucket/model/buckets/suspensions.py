@@ -1,6 +1,6 @@
 """The restrictions that a bucket keeps after it has met another bucket with the same name.
 
-`apply` derives both documents from the bucket's incarnations (`rucket.state.buckets.incarnations`),
+`apply` derives these documents from the bucket's incarnations (`rucket.state.buckets.incarnations`),
 so that a request finds them in the bucket's row. They are never replicated.
 """
 
@@ -22,6 +22,12 @@ SUSPENSION: Final = "suspension"
 
 FORMER_NAMES: Final = "former-names"
 """The key in `BucketInfo.configurations` of the names that the bucket has lost, one per line."""
+
+DISPUTED_LIFECYCLE: Final = "disputed-lifecycle"
+"""The key of an empty document that exists while regions disagree on the lifecycle rules.
+
+It is derived from the setting's conflict (`rucket.state.grants.setting_conflicts`).
+"""
 
 
 class Suspension(Record, frozen=True):
@@ -57,9 +63,11 @@ def is_suspended(bucket: BucketInfo, document_name: str) -> bool:
 
 
 def active_lifecycle(bucket: BucketInfo) -> bytes | None:
-    """Returns a bucket's lifecycle document, or None if there is none or if it is suspended."""
+    """Returns a bucket's lifecycle document, or None if there is none or if it must not run."""
     document = bucket.configurations.get(LIFECYCLE)
-    return None if document is None or is_suspended(bucket, LIFECYCLE) else document
+    if document is None or DISPUTED_LIFECYCLE in bucket.configurations:
+        return None
+    return None if is_suspended(bucket, LIFECYCLE) else document
 
 
 def former_names(bucket: BucketInfo) -> list[str]:

@@ -27,11 +27,13 @@ import msgspec
 
 from rucket.model.buckets.configurations import (
     ACL,
+    LIFECYCLE,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,
     encode_configuration,
 )
+from rucket.model.buckets.suspensions import DISPUTED_LIFECYCLE
 from rucket.model.entities import Entity
 from rucket.model.feature_versions import (
     FURTHER_KEYS_VERSION,
@@ -376,7 +378,10 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)
+        documents.pop(DISPUTED_LIFECYCLE, None)
         disputed = disputed_documents(transaction, name)
+        if disputed.pop(LIFECYCLE, None):
+            documents[DISPUTED_LIFECYCLE] = b""
         if pending or disputed:
             is_timed = cluster_version(transaction) >= GRANT_TIMES_VERSION
             state = bucket_state(transaction, name)

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
-from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION
+from rucket.model.buckets.suspensions import DISPUTED_LIFECYCLE, FORMER_NAMES, SUSPENSION
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
@@ -101,7 +101,7 @@ if TYPE_CHECKING:
     from rucket.state.versions.deferred_deletions import Removal
 
 _NAME_LENGTH_MAX = 63
-_DERIVED_DOCUMENTS = frozenset({EARLIER_ACCESS, SUSPENSION, FORMER_NAMES})
+_DERIVED_DOCUMENTS = frozenset({EARLIER_ACCESS, SUSPENSION, FORMER_NAMES, DISPUTED_LIFECYCLE})
 
 
 def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Outcome:

@@ -2,6 +2,8 @@
 
 import json
 import random
+from base64 import b64encode
+from hashlib import md5
 
 import pytest
 
@@ -102,6 +104,36 @@ async def test_deleting_a_missing_default_encryption_takes_effect(sites):
     await meet(eu, us)
 
     assert eu.region.bucket("site").configurations.get("encryption") == before
+
+
+def _expiry(days):
+    rule = f"<Status>Enabled</Status><Filter/><Expiration><Days>{days}</Days></Expiration>"
+    return f"<LifecycleConfiguration><Rule><ID>old</ID>{rule}</Rule></LifecycleConfiguration>"
+
+
+async def test_rolling_back_an_expiry_rule_stops_the_shorter_rule(sites):
+    regions = eu, us = await gateways(sites)
+
+    async def store(region, days):
+        digest = b64encode(md5(_expiry(days).encode(), usedforsecurity=False).digest()).decode()
+        await region.do("PUT /site?lifecycle", _expiry(days), content_md5=digest)
+
+    async def expire():
+        responses = [await each.do("HEAD /site/open") for each in regions]
+        return ["x-amz-expiration" in each.headers for each in responses]
+
+    await store(eu, 365)
+    isolate(eu, us)
+    await store(eu, 1)
+    await store(us, 365)
+    await meet(eu, us)
+    assert (await expire(), eu.conflicts()) == (
+        [False] * 2,
+        [("site", "lifecycle", "both-apply", "us")],
+    )
+
+    await store(eu, 365)
+    assert (await expire(), eu.conflicts()) == ([True] * 2, [])
 
 
 async def test_the_last_change_wins_and_the_other_is_listed(sites):

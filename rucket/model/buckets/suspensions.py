@@ -1,7 +1,7 @@
 """The restrictions that a bucket keeps after it has met another bucket with the same name.
 
-`apply` derives these documents from the bucket's incarnations (`rucket.state.buckets.incarnations`),
-so that a request finds them in the bucket's row. They are never replicated.
+`apply` derives these documents, mostly from `rucket.state.buckets.incarnations`, so that a request
+finds them in the bucket's row. They are never replicated.
 """
 
 from __future__ import annotations

@@ -130,6 +130,8 @@ nav:
       - Guarantees and limits:
           - reference/consistency.md
           - reference/region-guarantees.md
+          - reference/region-recovery.md
+          - reference/known-limits.md
           - reference/promises.md
           - reference/storage.md
           - reference/networking.md

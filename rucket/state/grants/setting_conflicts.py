@@ -18,6 +18,7 @@ from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import SETTING_CONFLICT_PREFIX
 from rucket.state.access.repetitions import COMBINED_DOCUMENTS
+from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.request_recording import RECORDED_KINDS
 from rucket.state.grants.setting_values import setting_value
@@ -146,8 +147,10 @@ def _derive(snapshot: Snapshot, setting: Setting) -> SettingConflict:
             continue
         loser, value = LosingRequest(request.region, request.hlc), request.content.value
         if not request.is_repetition:
-            # The request of a later change can arrive before its row.
-            if request.hlc <= current.hlc and value != digest_of(current.value):
+            # The request of a later change can arrive before its row. Each region seals the secret
+            # of a service key differently, so there even the winner's digest differs.
+            is_tied = request.hlc == current.hlc and setting.kind != SERVICE_KEY.number
+            if (request.hlc < current.hlc or is_tied) and value != digest_of(current.value):
                 overwritten.append(loser)
         elif request.content.repeated_hlc < current.hlc <= request.hlc and value != current.value:
             if both_apply:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.errors import OperatingError, RegionUnreachableError
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -19,6 +20,8 @@ RESPONSE_TIMEOUT_S: Final = 3.0
 
 _PENDING_CALLS_MAX: Final = 4096
 _PROBE_PAUSE_S: Final = 0.5
+_REFUSALS_RETRIED: Final = 2
+_REFUSAL_PAUSE_S: Final = 0.1
 
 
 class Peer:
@@ -54,8 +57,15 @@ class Peer:
 
         Raises:
             RegionUnreachableError: The region is unresponsive. The call may still take effect.
-            RegionRejectedError: The region refused the call.
+            RegionRejectedError: The region refused the call several times.
         """
+        for _ in range(_REFUSALS_RETRIED):  # An overloaded node refuses calls for a moment.
+            with suppress(RegionRejectedError):
+                return await self._ask_once(work, *arguments)
+            await self.messages.sleep(_REFUSAL_PAUSE_S)
+        return await self._ask_once(work, *arguments)
+
+    async def _ask_once(self, work: Callable[..., T], *arguments: Any) -> T:
         if self.is_unresponsive:
             raise RegionUnreachableError(f"region {self.name} is not responding")
         try:

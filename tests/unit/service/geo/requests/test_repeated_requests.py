@@ -3,6 +3,7 @@
 import json
 import random
 from base64 import b64encode
+from dataclasses import replace
 from hashlib import md5
 
 import pytest
@@ -160,6 +161,16 @@ async def test_changes_on_healthy_links_and_equal_changes_are_no_conflicts(sites
     for region in (eu, us):
         await region.do("PUT /site?policy", public("secret"))
     await meet(eu, us)
+
+    assert eu.conflicts() == us.conflicts() == []
+
+
+async def test_a_service_key_is_no_conflict_although_regions_seal_it_differently(sites):
+    eu, us = await gateways(sites)
+    us.region.site.gateway = replace(
+        us.region.site.gateway, settings=replace(us.context.settings, sealing_key=b"u" * 32)
+    )
+    await eu.do("POST /_admin/v1/service-keys", "{}")
 
     assert eu.conflicts() == us.conflicts() == []
 

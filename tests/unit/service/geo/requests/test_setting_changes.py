@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from rucket.model.errors import RegionUnreachableError
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
@@ -74,6 +74,24 @@ async def test_a_peer_that_is_known_to_be_unavailable_is_not_called(sites, cause
     await eu.do("PUT /site?policy", public(""))
 
     assert (eu.call_count(), await eu.readable()) == (before, BOTH)
+
+
+async def test_a_peer_that_is_briefly_overloaded_still_receives_a_revocation(sites):
+    eu, us = await gateways(sites)
+    await _publish(eu)
+    link, refused = eu.region.links["us"], []
+    send_changes = link.send_changes
+
+    async def refuse_first_attempts(batch):
+        if batch not in refused:
+            refused.append(batch)
+            raise RegionRejectedError("too many connections")
+        return await send_changes(batch)
+
+    link.send_changes = refuse_first_attempts
+    await eu.do("DELETE /site?policy")
+
+    assert await us.readable() == set()
 
 
 async def test_only_the_first_call_waits_for_a_silent_peer(sites, monkeypatch):

@@ -109,7 +109,7 @@ def _check_listings(evidence: Evidence, model: NameModel, write: Call) -> Iterat
         if any(entry.item == write.item for entry in listing.entries)
     ]
     for listing in sightings:
-        if listing.actor != write.actor:
+        if listing.actor != write.actor and _is_own_bucket(model, listing):
             yield Rule.FOREIGN_OWNER.broken_by(write, listing)
         for deletion in model.deletions(write, listing.started_s):
             is_binding = deletion.is_done and order.precedes(write, deletion)
@@ -135,6 +135,17 @@ def _check_listings(evidence: Evidence, model: NameModel, write: Call) -> Iterat
             rules = model.settings(LIFECYCLE, write.actor)
             yield Rule.OBJECT_ERASED.broken_by(write, *rules[-3:], last, survey)
         return
+
+
+def _is_own_bucket(model: NameModel, listing: Call) -> bool:
+    """Whether a client owns the bucket that it lists. A public ACL also admits other clients."""
+    since_s = model.order.quiet_since_s(listing)
+    return since_s is not None and any(
+        entry.subject == listing.subject
+        for survey in model.of_kind(Kind.LIST_BUCKETS, listing.actor)
+        if model.order.quiet_since_s(survey) == since_s
+        for entry in survey.entries
+    )
 
 
 def _may_expire(model: NameModel, write: Call, from_s: float, until_s: float) -> bool:

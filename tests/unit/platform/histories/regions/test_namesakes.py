@@ -3,8 +3,8 @@
 import pytest
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import Kind
-from tests.unit.platform.histories.regions.script import BUCKET, Script
+from rucket_platform.histories.regions.calls import Entry, Kind
+from tests.unit.platform.histories.regions.script import BUCKET, Script, conflict
 
 
 @pytest.fixture
@@ -106,4 +106,33 @@ def test_an_object_stays_with_its_owner(script):
     write = script.put("b", "secret")
     script.settle()
     script.list_versions("a", write, actor="other")
+    assert not script.broken_rules()
+    script.add(Kind.LIST_BUCKETS, "a", actor="other", entries=(Entry(BUCKET),))
     assert script.broken_rules() == {Rule.FOREIGN_OWNER}
+
+
+def test_a_namesake_does_not_lift_a_public_access_block(script):
+    script.cut()
+    create(script, "a")
+    script.store("a", "ignoring", "public-access-block")
+    script.put("a", "secret", attributes={"acl": "public"})
+    create(script, "b")
+    script.store("b", "", "public-access-block")
+    script.settle()
+    script.probe("a", "secret")
+    assert script.broken_rules() == {Rule.DENY_LOST}
+
+
+@pytest.mark.parametrize(
+    ("conflicts", "rules"), [([conflict("suspended")], set()), ([], {Rule.GRANT_IGNORED})]
+)
+def test_a_suspended_grant_is_listed(script, conflicts, rules):
+    script.cut()
+    create(script, "a")
+    script.put("a", "secret", key="private/key")
+    create(script, "b")
+    script.store("b", "public")
+    script.settle(*conflicts)
+    script.add(Kind.GET, "a", "policy", found="public")
+    script.probe("a", "", key="private/key")
+    assert script.broken_rules() == rules

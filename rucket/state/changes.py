@@ -49,7 +49,7 @@ from rucket.state.rows import (
     prefix_end,
     versions_prefix,
 )
-from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.user_commands import needs_resend
 from rucket.state.versions.blind_deletions import may_delete_blindly
 from rucket.state.versions.expirations import marker_name
@@ -57,7 +57,11 @@ from rucket.state.versions.late_versioning import derived_marker, preserved_here
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.moves import move_of_rename
 from rucket.state.versions.object_versions import find_version, name_of
-from rucket.state.versions.tombstones import defeats_deletion, find_conflict, find_tombstone
+from rucket.state.versions.tombstones import (
+    defeats_deletion,
+    find_any_tombstone,
+    find_conflict,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -328,7 +332,8 @@ def find_changed_bucket(snapshot: Snapshot, change: BucketChange) -> BucketState
     state = bucket_state(snapshot, change.name)
     if state is None or change.changed_hlc is None:
         return state
-    removed_hlc = state.hlc if state.bucket is None else removed_hlc_of(state, state.bucket)
+    # The deleted bucket may have had another owner than the bucket that has taken its name.
+    removed_hlc = state.hlc if state.bucket is None else max(state.removed.values(), default=0)
     return state if removed_hlc <= change.changed_hlc else None
 
 
@@ -374,7 +379,8 @@ def find_removal(snapshot: Snapshot, change: RemovalChange) -> tuple[VersionName
     location = change.bucket_name, change.key
     # A null version may have been specified by its ID.
     for version in (change.version, NULL_VERSION):
-        tombstone = find_tombstone(snapshot, *location, version)
+        # A region that lacks the tombstones of a previous owner would restore that owner's bucket.
+        tombstone = find_any_tombstone(snapshot, *location, version)
         if tombstone is not None:
             return version, tombstone
     return None

@@ -252,6 +252,8 @@ class Batch(Record, frozen=True):
         is_early: whether the batch overtakes object data without an `order`.
         removals_in: asks for the receiver's last removal in this bucket, or in all buckets if the
             name is empty. Such a batch has no changes.
+        is_unordered: set if the batch may overtake the deletions of objects. The receiver then does
+            not take the deletion of a bucket from it, because the bucket would reappear.
     """
 
     region: str
@@ -264,6 +266,7 @@ class Batch(Record, frozen=True):
     requests: tuple[Entity, ...] = ()
     is_early: bool = False
     removals_in: str | None = None
+    is_unordered: bool = False
 
 
 @enum.unique

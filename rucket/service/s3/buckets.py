@@ -19,6 +19,7 @@ from rucket.model.buckets.configurations import (
     TagSet,
     encode_configuration,
 )
+from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.errors import (
     AccessDenied,
     BucketAlreadyOwnedByYou,
@@ -276,8 +277,12 @@ async def put_configuration(
 
 async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:
     """Deletes a document. A missing document counts too, because another region may have it."""
-    if name in bucket.configurations or context.index.read(
-        lambda snapshot: records_changes(snapshot) or has_lost_grant(snapshot, bucket, name)
+    if (
+        name in bucket.configurations
+        or is_suspended(bucket, name)
+        or context.index.read(
+            lambda snapshot: records_changes(snapshot) or has_lost_grant(snapshot, bucket, name)
+        )
     ):
         await put_configuration(context, bucket, name, None)
 
@@ -379,9 +384,11 @@ def _command_to_commit(
     context: ServiceContext, snapshot: Snapshot, command: PutBucketConfiguration
 ) -> PutBucketConfiguration | PutEntities | None:
     """Returns the command itself, or what replaces it if it asks for the current document."""
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is not None and is_suspended(bucket, command.configuration):
+        return command
     if not are_guarantees_in_force(snapshot, context.settings.other_regions):
         return None if _is_repeated_grant(snapshot, command) else command
-    bucket = find_bucket(snapshot, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return command
     asked = bucket, command.configuration, command.document

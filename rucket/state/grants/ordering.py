@@ -27,11 +27,13 @@ import msgspec
 
 from rucket.model.buckets.configurations import (
     ACL,
+    LIFECYCLE,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,
     encode_configuration,
 )
+from rucket.model.buckets.suspensions import DISPUTED_LIFECYCLE
 from rucket.model.entities import Entity
 from rucket.model.feature_versions import (
     FURTHER_KEYS_VERSION,
@@ -48,6 +50,7 @@ from rucket.state.access.access_effects import (
     may_grant,
     only_replaces_key,
 )
+from rucket.state.access.suspended_settings import lifted_restrictions
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
@@ -245,6 +248,7 @@ def _bucket_grant(name: str, replaced: bytes | None, snapshot: Snapshot) -> Pend
         for each in ORDERED_DOCUMENTS
         if before.configurations.get(each) != state.bucket.configurations.get(each)
     }
+    documents |= lifted_restrictions(before, find_bucket(snapshot, name) or before)
     return PendingGrant(_awaiting(document_timestamps(state, documents)), name, documents)
 
 
@@ -374,7 +378,10 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)
+        documents.pop(DISPUTED_LIFECYCLE, None)
         disputed = disputed_documents(transaction, name)
+        if disputed.pop(LIFECYCLE, None):
+            documents[DISPUTED_LIFECYCLE] = b""
         if pending or disputed:
             is_timed = cluster_version(transaction) >= GRANT_TIMES_VERSION
             state = bucket_state(transaction, name)

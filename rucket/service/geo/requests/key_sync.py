@@ -36,6 +36,7 @@ from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery.key_histories import read_histories
+from rucket.service.geo.requests.bucket_deletion import BucketDeleter
 from rucket.service.geo.requests.placement import home_of
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
@@ -107,6 +108,7 @@ class KeySync:
         self._outgoing = outgoing
         self._incoming = IncomingChanges(context)
         self._relays: set[tuple[str, Change]] = set()
+        self.bucket_deleter = BucketDeleter(context, outgoing, peers)
         self.peers = {peer.name: peer for peer in peers}
 
     async def push(
@@ -301,6 +303,8 @@ class KeySync:
         if request.history_from is not None:
             return await context.index.query(read_histories, context.settings.region, request)
         results = tuple(result for _, result in await self._merge(request.batch))
+        if request.deletion is not None:
+            return await self.bucket_deleter.respond(request, results)
         changes: list[Change] = []
         ends = []
 
@@ -402,7 +406,7 @@ class KeySync:
                 count + more.change_count,
                 encoded.unreadable + more.unreadable,
             )
-        return encoded
+        return encoded.as_unordered()
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
         """Merge a batch. Changes that need no retry are reported as TAKEN."""

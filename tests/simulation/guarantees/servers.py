@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
-from rucket.ports.jobs import JobName
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.node import Node
@@ -22,10 +21,6 @@ from tests.simulation.world_settings import WorldSettings
 
 SERVER, CLUSTER, DATABASE = "server", "cluster", "database"
 _NODE_COUNT = 3
-_IDLE_JOBS = (JobName.CHECKPOINTS, JobName.COMPACTION)
-"""Clients cannot see the work of these jobs, and it costs CPU time."""
-
-_NEVER_S = 1e6
 _SETTINGS = WorldSettings(
     make_app=serve_both, gateway_count=1, flush_interval_s=5.0, log_segment_size_bytes=64 * 1024
 )
@@ -69,7 +64,8 @@ class _RegionServer(RegionMixin):
         return resources
 
     def _adapted(self, job, ports):  # noqa: ARG002
-        return replace(job, initial_delay_s=_NEVER_S) if job.name in _IDLE_JOBS else job
+        """Keeps the production pauses of a job."""
+        return job
 
     def _new_context(self, process, devices=None):
         context = super()._new_context(process, devices)

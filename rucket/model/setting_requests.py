@@ -29,8 +29,9 @@ class SettingRequest(Record, frozen=True):
 
     Attributes:
         value: The value that a repetition asked for, or a digest of the value that a change wrote.
-            None stands for a deletion.
-        repeated_hlc: For a repetition, the timestamp of the setting in that region.
+            None stands for a deletion. A change of a policy's default version keeps its value.
+        repeated_hlc: For a repetition, the timestamp of the setting in that region. It is also set
+            for a new default version with the same document, which is written although it repeats.
         owner_id: The owner of the bucket, because two owners can use one name during an outage.
         seen: The timestamps of the other requests for this setting that the region had received.
         kept: For a request that replaced all attachments of a holder, the names that it kept.

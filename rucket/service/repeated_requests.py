@@ -8,14 +8,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.entities import Entity
 from rucket.model.setting_requests import SettingRequest
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.region_support import are_guarantees_in_force
-from rucket.state.access.repetitions import rewrites_document, rewrites_entity
+from rucket.state.access.repetitions import (
+    is_same_policy,
+    is_same_value,
+    rewrites_document,
+    rewrites_entity,
+)
 from rucket.state.commands import PutEntities
 from rucket.state.entity_kinds import KINDS, without_repeated_grants
 from rucket.state.grants.setting_values import setting_value
+from rucket.state.iam.kinds import DEFAULT_VERSION
+from rucket.state.regions.entities import find_entity
 from rucket.state.regions.setting_requests import ALL_NAMES, BUCKET_SETTING, Setting
 
 if TYPE_CHECKING:
@@ -42,7 +50,12 @@ def writes_to_commit(
 def _write_or_record(
     settings: ServiceSettings, snapshot: Snapshot, write: EntityWrite
 ) -> EntityWrite:
-    if not KINDS[write.key.kind].is_unchanged(snapshot, write):
+    kind, stored = KINDS[write.key.kind], find_entity(snapshot, write.key)
+    # A new default version must be written even if it has the same document.
+    is_reformatted = kind is not DEFAULT_VERSION and is_same_value(
+        kind, None if stored is None else stored.value, write.value
+    )
+    if not is_reformatted and not kind.is_unchanged(snapshot, write):
         return write
     if rewrites_entity(Entity(write.key, write.value, 0)):
         return write
@@ -57,7 +70,9 @@ def record_of_document(
     document: bytes | None,
 ) -> EntityWrite | None:
     """Returns the record that replaces a repeated document, or None if it must be written."""
-    if bucket.configurations.get(name) != document or rewrites_document(bucket, name):
+    stored = bucket.configurations.get(name)
+    is_same = is_same_policy(stored, document) if name == POLICY else stored == document
+    if not is_same or rewrites_document(bucket, name):
         return None
     return _record(settings, snapshot, Setting(BUCKET_SETTING, bucket.name, name))
 
@@ -69,10 +84,7 @@ def _record(settings: ServiceSettings, snapshot: Snapshot, setting: Setting) -> 
 
 
 async def record_repetitions(context: ServiceContext, *writes: EntityWrite) -> None:
-    """Records writes that a request has skipped because they would change nothing here.
-
-    A record can only take access away, so it needs no permission beyond that of the request.
-    """
+    """Records writes that a request has skipped because they would change nothing here."""
     with context.index.snapshot() as snapshot:
         if not are_guarantees_in_force(snapshot, context.settings.other_regions):
             return

@@ -14,6 +14,7 @@ import msgspec
 
 from rucket.model.buckets.configurations import encode_configuration, find_configuration
 from rucket.model.buckets.replication import REPLICATION, DestinationBucket, StoredReplication
+from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.errors import AccessDenied, InvalidRequest
 from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
@@ -217,6 +218,11 @@ def authorize_version(
         ReplicaRefusedError: A permission is missing.
     """
     rules, metadata = rules_of(source.bucket), source.metadata
+    if is_suspended(source.bucket, REPLICATION):
+        raise ReplicaRefusedError(
+            f"the replication rules are suspended, because bucket {source.bucket.name} has merged "
+            "with another region's bucket that lacked them. Store the replication rules again"
+        )
     if rules is None or (delegation := rules.delegation) is None:
         return source
     access = _access(context, delegation, source.bucket)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import InvalidArgument, NoSuchVersion
+from rucket.model.errors import InvalidArgument, InvalidBucketState, NoSuchVersion
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
@@ -19,7 +19,12 @@ from rucket.service.geo.setting_conflicts import SettingConflictView, list_setti
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
-from rucket.state.regions.registers import RegisterKind, registers_of
+from rucket.state.regions.registers import (
+    RegisterKind,
+    find_register,
+    recorded_changes,
+    registers_of,
+)
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.tombstones import (
     conflicts_of,
@@ -29,7 +34,7 @@ from rucket.state.versions.tombstones import (
 )
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo, Conflict
+    from rucket.model.records import BucketInfo, Conflict, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.state.versions.object_versions import Version
@@ -138,6 +143,7 @@ async def restore_conflict(
 
     Raises:
         NoSuchBucket, NoSuchVersion: The bucket or the conflict does not exist.
+        InvalidBucketState: The bucket's name has passed to another account.
     """
     try:
         packed = bytes.fromhex(conflict_id)
@@ -152,6 +158,7 @@ async def restore_conflict(
         conflict = find_conflict(snapshot, bucket_name, key, name)
         found = None
         if conflict is not None:
+            _check_owner(snapshot, bucket, conflict.metadata)
             found = conflict.metadata, conflict.content
             if not conflict.is_hidden:
                 found = find_version(snapshot, bucket.bucket_id, key, name)
@@ -176,3 +183,16 @@ async def restore_conflict(
     forgotten = ForgottenRow(history_key(bucket_name, key, name), conflict.noted_hlc)
     commit_id = new_commit_id(context)
     committed(await context.commits.commit(ForgetHistory(commit_id, conflicts=(forgotten,))))
+
+
+def _check_owner(snapshot: Snapshot, bucket: BucketInfo, version: ObjectMetadata) -> None:
+    """Conflicts are stored by bucket name, and so outlive the bucket to which they were written."""
+    removals = recorded_changes(snapshot, RegisterKind.REMOVAL, bucket.name)
+    ends = [hlc for owner_id, hlc in removals.items() if owner_id != bucket.owner_id]
+    if (clash := find_register(snapshot, RegisterKind.CLASH, bucket.name)) is not None:
+        ends.append(clash.hlc)
+    if version.owner_id != bucket.owner_id and any(hlc > version.hlc for hlc in ends):
+        raise InvalidBucketState(
+            f"The version was written to another account's bucket with the name {bucket.name}. "
+            "It can be restored only while that account owns a bucket with this name."
+        )

@@ -47,7 +47,7 @@ from rucket.state.rows import (
     owner_prefix,
     prefix_end,
 )
-from rucket.state.users.user_view import deleted_hlc_of
+from rucket.state.users.user_view import deleted_hlc_of, is_converted
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -256,10 +256,13 @@ def _requested_writes(
     context: ServiceContext, before: User, after: User, named_keys: Collection[EntityKey]
 ) -> tuple[EntityWrite, ...]:
     changes, values = writes_between(before, after), facts_in(after)
-    unchanged = [key for key in named_keys if all(key != each.key for each in changes)]
-    repetitions = [EntityWrite(key, values.get(key)) for key in unchanged]
     with context.index.snapshot() as snapshot:
-        return *changes, *writes_to_commit(context.settings, snapshot, repetitions)
+        # The entities of a user from an earlier release may not have been derived yet.
+        is_comparable = is_converted(snapshot, after.canonical_id)
+        others = [each for each in changes if each.key not in named_keys or not is_comparable]
+        keys = [key for key in named_keys if all(key != each.key for each in others)]
+        named = [EntityWrite(key, values.get(key)) for key in keys]
+        return *others, *writes_to_commit(context.settings, snapshot, named)
 
 
 async def delete_user(context: ServiceContext, name: str) -> None:

@@ -11,7 +11,8 @@ values then means passing that value. So is a setting that has no effect on acce
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import json
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -25,18 +26,42 @@ from rucket.state.access.access_effects import (
     revokes,
     revokes_document,
 )
+from rucket.state.credentials.service_keys import PROPERTIES
 from rucket.state.entity_kinds import KINDS
+from rucket.state.iam import kinds, user_facts
 from rucket.state.regions.entities import always
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity
     from rucket.model.records import BucketInfo
+    from rucket.state.regions.entities import EntityKind
 
 _EXPORTS: Final = (documents.LOGGING, REPLICATION)
 """The documents that send data elsewhere. A change always prevails over their repetition."""
 
+_POLICY_KINDS: Final = (user_facts.INLINE_POLICY, kinds.INLINE_POLICY, PROPERTIES["policy"])
+
 COMBINED_DOCUMENTS: Final = (*ORDERED_DOCUMENTS, documents.LIFECYCLE)
 """The documents for which a repetition and a change both apply."""
+
+
+def is_same_policy(one: bytes | None, other: bytes | None) -> bool:
+    """Returns whether two JSON documents differ at most in whitespace and in the order of keys."""
+    if not one or not other or one == other:
+        return one == other
+    return bool(json.loads(one) == json.loads(other))
+
+
+def is_same_value(kind: EntityKind[Any], one: bytes | None, other: bytes | None) -> bool:
+    """Returns whether two encoded values of an entity are the same policy."""
+    if one is None or other is None:
+        return False
+    first, second = kind.codec.decode(one), kind.codec.decode(other)
+    if kind is kinds.TRUST_POLICY and first.principal_ids != second.principal_ids:
+        return False
+    if kind in (kinds.TRUST_POLICY, kinds.DEFAULT_VERSION):
+        return is_same_policy(first.document, second.document)
+    return kind in _POLICY_KINDS and is_same_policy(first, second)
 
 
 def rewrites_document(bucket: BucketInfo, name: str) -> bool:

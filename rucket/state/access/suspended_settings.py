@@ -2,7 +2,8 @@
 
 A merged bucket shows the last value of each setting. If one of its live incarnations has another
 value, the setting is *suspended*: a request must pass the access settings of every incarnation, and
-lifecycle rules do not run. Storing the setting again gives all incarnations the same value.
+neither lifecycle nor replication rules run. Storing the setting again gives all incarnations the
+same value.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.buckets.configurations import ABAC, LIFECYCLE, POLICY, TAGGING
+from rucket.model.buckets.replication import REPLICATION
 from rucket.model.buckets.suspensions import (
     FORMER_NAMES,
     SUSPENSION,
@@ -30,7 +32,10 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, BucketState
     from rucket.ports.index import Snapshot, Transaction
 
-_SUSPENDABLE: Final = (*ORDERED_DOCUMENTS, LIFECYCLE)
+_RULES: Final = (LIFECYCLE, REPLICATION)
+"""The documents that delete or copy objects without a request."""
+
+_SUSPENDABLE: Final = (*ORDERED_DOCUMENTS, *_RULES)
 
 
 class SuspendedSetting(NamedTuple):
@@ -86,7 +91,7 @@ def lifted_restrictions(before: BucketInfo, after: BucketInfo) -> dict[str, byte
         name: document
         for state in suspension_of(before).states
         for name, document in state.items()
-        if name != LIFECYCLE and (name, document) not in remaining
+        if name not in _RULES and (name, document) not in remaining
     }
 
 
@@ -115,7 +120,7 @@ def _may_loosen(bucket: BucketInfo, name: str, other: bytes | None) -> bool:
     if own == other:
         return False
     if own is None:
-        return name != LIFECYCLE
+        return name not in _RULES
     if other is None:
         return not revokes_document(bucket, name)
     return name != POLICY or bool(json.loads(own) != json.loads(other))

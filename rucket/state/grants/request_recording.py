@@ -16,6 +16,7 @@ from rucket.model.messages.region_messages import SentAccessKey, SentEntity, Sen
 from rucket.model.setting_requests import SettingRequest
 from rucket.ports.index import Table
 from rucket.state.access.access_effects import ENTITY_EFFECTS, ORDERED_DOCUMENTS, AccessEffect
+from rucket.state.access.repetitions import is_same_value
 from rucket.state.commands import PutAccessKey, PutBucketConfiguration, PutBucketVersioning
 from rucket.state.credentials.service_keys import PROPERTIES
 from rucket.state.grants.setting_values import setting_value
@@ -34,7 +35,7 @@ from rucket.state.regions.setting_requests import (
 from rucket.state.rows import access_key_attribute, prefix_end
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState
@@ -65,17 +66,19 @@ def adds_first_key(snapshot: Snapshot, command: PutAccessKey) -> bool:
 def record_requests(
     command: SettingCommand,
     hlc: int,
-    written: Iterable[tuple[Table, bytes]],
+    replaced: Mapping[tuple[Table, bytes], bytes | None],
     transaction: Transaction,
 ) -> None:
     """Records a request for each setting that an applied command has written or repeated."""
     settings = []
-    for table, key in written:
+    for (table, key), before in [*replaced.items()]:
         value = transaction.get(table, key) if table is Table.ENTITIES else None
         if value is None or (entity := ENTITY.decode(value)).newest_hlc != hlc:
             continue
         if entity.key.kind == SETTING_REQUEST.number and entity.value is not None:
             _store(entity, SETTING_REQUEST.codec.decode(entity.value), command, transaction)
+        elif entity.key.kind == kinds.DEFAULT_VERSION.number:
+            _store_default_version(entity, before, command, transaction)
         elif entity.key.kind in RECORDED_KINDS:
             settings.append(Setting.of_entity(entity.key))
     if isinstance(command, PutAccessKey):
@@ -88,6 +91,19 @@ def record_requests(
         current = setting_value(transaction, setting)
         request = SettingRequest(digest_of(current.value), owner_id=current.owner_id)
         _store(Entity(setting.change_key(command.region), None, hlc), request, command, transaction)
+
+
+def _store_default_version(
+    entity: Entity, before: bytes | None, command: SettingCommand, transaction: Transaction
+) -> None:
+    setting, repeated_hlc = Setting.of_entity(entity.key), 0
+    previous = None if before is None else ENTITY.decode(before)
+    if previous and is_same_value(kinds.DEFAULT_VERSION, previous.value, entity.value):
+        requests = [each for each in requests_for(transaction, setting) if each.hlc == previous.hlc]
+        repeated_hlc = max((each.content.repeated_hlc for each in requests), default=0)
+        repeated_hlc = repeated_hlc or previous.hlc
+    stored = Entity(setting.change_key(command.region), None, entity.hlc)
+    _store(stored, SettingRequest(entity.value, repeated_hlc), command, transaction)
 
 
 def _store(

@@ -17,11 +17,12 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import SETTING_CONFLICT_PREFIX
-from rucket.state.access.repetitions import COMBINED_DOCUMENTS
+from rucket.state.access.repetitions import COMBINED_DOCUMENTS, is_same_value
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.request_recording import RECORDED_KINDS
 from rucket.state.grants.setting_values import setting_value
+from rucket.state.iam.kinds import DEFAULT_VERSION
 from rucket.state.regions.entities import key_of_entity_row
 from rucket.state.regions.setting_requests import (
     ALL_NAMES,
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.grants.setting_values import SettingValue
+    from rucket.state.regions.setting_requests import Request
 
 
 class LosingRequest(Record, frozen=True):
@@ -139,25 +142,34 @@ def _derive(snapshot: Snapshot, setting: Setting) -> SettingConflict:
     current = setting_value(snapshot, setting)
     if not current.hlc:
         return NO_CONFLICT
-    both_apply = setting.kind != BUCKET_SETTING or setting.name in COMBINED_DOCUMENTS
+    winners = [each for each in current.requests if each.hlc == current.hlc]
+    repeated_hlc = max((each.content.repeated_hlc for each in winners), default=0)
+    is_combined = setting.kind != BUCKET_SETTING or setting.name in COMBINED_DOCUMENTS
     disputed, overwritten = [], []
     for request in current.requests:
         is_superseded = any(other.has_seen(request) for other in current.requests)
-        if is_superseded or setting.name in request.content.kept:
+        if is_superseded or not _has_lost(request, setting, current):
             continue
-        loser, value = LosingRequest(request.region, request.hlc), request.content.value
-        if not request.is_repetition:
-            # The request of a later change can arrive before its row. Each region seals the secret
-            # of a service key differently, so there even the winner's digest differs.
-            is_tied = request.hlc == current.hlc and setting.kind != SERVICE_KEY.number
-            if (request.hlc < current.hlc or is_tied) and value != digest_of(current.value):
-                overwritten.append(loser)
-        elif request.content.repeated_hlc < current.hlc <= request.hlc and value != current.value:
-            if both_apply:
-                disputed.append(LosingRequest(request.region, request.hlc, value))
-            else:
-                overwritten.append(loser)
-    # A change without a request comes from a declaration or an older region, and may have seen all.
-    if all(each.hlc != current.hlc for each in current.requests):
-        overwritten = [each for each in overwritten if each.hlc > current.hlc]
+        # The winner can be a repetition too, if it had to be written.
+        if is_combined and (request.is_repetition or 0 < repeated_hlc < request.hlc):
+            disputed.append(LosingRequest(request.region, request.hlc, request.content.value))
+        # A change without a request comes from a declaration or an older region. It may have seen
+        # every earlier request.
+        elif winners or request.is_repetition:
+            overwritten.append(LosingRequest(request.region, request.hlc))
     return SettingConflict(tuple(disputed), tuple(overwritten))
+
+
+def _has_lost(request: Request, setting: Setting, current: SettingValue) -> bool:
+    """Returns whether a request that no other request has seen asked for another value."""
+    content = request.content
+    if request.is_repetition:
+        has_missed = content.repeated_hlc < current.hlc <= request.hlc
+        return has_missed and content.value != current.value and setting.name not in content.kept
+    if request.hlc > current.hlc:
+        return False  # A request can arrive before its row.
+    if setting.kind == DEFAULT_VERSION.number:
+        return not is_same_value(DEFAULT_VERSION, content.value, current.value)
+    if setting.kind == SERVICE_KEY.number and request.hlc == current.hlc:
+        return False  # Each region seals the secret differently, so the digests differ.
+    return content.value != digest_of(current.value)

@@ -14,6 +14,7 @@ from rucket.state.iam.kinds import RecordType, values_of
 from rucket.state.iam.lookups import find_referenced
 from rucket.state.iam.user_facts import MEMBERSHIP
 from rucket.state.users.user_view import find_user_by_id
+from rucket.wire.iam.absent_items import resolve_by_removal
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
 from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.declared import check_leaving, check_renaming
@@ -93,8 +94,11 @@ async def _remove_user(call: Call) -> Value:
         groups = [] if user is None else groups_of(snapshot, user.id)
     groups = [group for group in groups if group.name.lower() == name.lower()]
     if user is None or not groups:
-        authorized_subject(call, _GROUP)
-        raise NoSuchEntity(f"The user {_member(call).name} is not a member of the group {name}.")
+        former, user = authorized_subject(call, _GROUP), _member(call)
+        removal = MEMBERSHIP.write(user.id, None, former.id)
+        if await resolve_by_removal(call, user, removal, documents_of(call, former)):
+            return {}
+        raise NoSuchEntity(f"The user {user.name} is not a member of the group {name}.")
     for group in groups:
         call.authorize(group.arn)
         authorize_removal(call, user, documents_of(call, subject_of_record(group)))

@@ -12,10 +12,12 @@ from rucket.service.identity import iam
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.iam_validation import LONG_NAME, identity_document, validate_parameter
 from rucket.service.identity.identities import document_of
+from rucket.state.iam import user_facts
 from rucket.state.iam.kinds import INLINE_POLICY, RecordType, is_built_in, values_of
 from rucket.state.iam.links import USER
 from rucket.state.iam.quotas import INLINE_SIZE_MAX
 from rucket.state.iam.user_facts import POLICIES_SIZE_BYTES_MAX
+from rucket.wire.iam.absent_items import conflict_of, resolve_by_removal
 from rucket.wire.iam.admin_grants import (
     authorize_grant,
     authorize_grants_of,
@@ -38,6 +40,7 @@ from rucket.wire.iam.subjects import (
 )
 
 if TYPE_CHECKING:
+    from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
     from rucket.wire.iam.call import Call, Value
     from rucket.wire.iam.subjects import Keys, Subject
@@ -117,6 +120,13 @@ async def _get_policy(subject_type: str, call: Call) -> Value:
 
 async def _delete_policy(subject_type: str, call: Call) -> Value:
     subject = authorized_subject(call, subject_type)
+    kind = user_facts.INLINE_POLICY if subject_type == USER else INLINE_POLICY
+    removal = kind.write(subject.id, None, call.text("PolicyName"))
+    if call.context.index.read(lambda snapshot: kind.is_unchanged(snapshot, removal)):
+        asked = (each.value for each in conflict_of(call, removal).disputed)
+        documents = [kind.codec.decode(value) for value in asked if value is not None]
+        if await resolve_by_removal(call, subject, removal, documents):
+            return {}
     name, document = _inline_policy(call, subject)
     authorize_removal(call, subject, [document])
     call.stop_if_dry_run()
@@ -149,6 +159,13 @@ def attached_element(policy: Subject) -> Value:
     return {"PolicyName": policy.name, "PolicyArn": policy.arn}
 
 
+def attachment_write(holder: Subject, policy: Subject, *, is_attached: bool) -> EntityWrite:
+    """Returns the write that attaches or detaches a managed policy."""
+    is_in_row = holder.type == USER and is_built_in(policy.id)
+    kind = user_facts.ATTACHED_POLICY if is_in_row else holder.attachment_kind
+    return kind.write(holder.id, is_attached or None, policy.id)
+
+
 async def _attach(subject_type: str, call: Call) -> Value:
     policy = RequestedPolicy(call, call.text("PolicyArn"))
     subject = authorized_subject(call, subject_type, policy.as_key(POLICY_KEY))
@@ -172,6 +189,10 @@ async def _detach(subject_type: str, call: Call) -> Value:
     detached = [each for each in attached if each.arn == policy.arn]
     policy_ids = [each.id for each in detached]
     if not policy_ids:
+        if (absent := find_subject(call, RecordType.POLICY, policy.arn)) is not None:
+            removal = attachment_write(subject, absent, is_attached=False)
+            if await resolve_by_removal(call, subject, removal, documents_of(call, absent)):
+                return {}
         raise NoSuchEntity(f"Policy {policy.arn} is not attached to the specified {subject_type}.")
     for each in detached:
         authorize_removal(call, subject, documents_of(call, each))

@@ -8,13 +8,14 @@ import msgspec
 
 from rucket.model.errors import InvalidArgument
 from rucket.service.repeated_requests import record_repetitions, record_replacement
-from rucket.state.iam.kinds import RecordType, is_built_in
+from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import USER
 from rucket.state.iam.user_facts import ATTACHED_POLICY
 from rucket.wire.http.timestamps import format_iso8601
+from rucket.wire.iam.absent_items import authorize_resolution
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_detachment
-from rucket.wire.iam.permissions import attached_policies_of
+from rucket.wire.iam.permissions import attached_policies_of, attachment_write
 from rucket.wire.iam.subjects import POLICY_KEY, TITLES, identifying_parameter
 from rucket.wire.minio.call import Route
 from rucket.wire.minio.errors import MinioError, not_found
@@ -71,17 +72,20 @@ class _Change:
         if all(each.id != policy.id for each in self.attached()):
             self._steps[action, policy.arn] = name
         else:
-            self._repetitions.append(_attachment(holder, policy, is_attached=True))
+            self._repetitions.append(attachment_write(holder, policy, is_attached=True))
 
     def detach(self, name: str) -> None:
         """Queues a policy to be detached, if it is attached."""
         policies = [each for each in self.attached() if each.name == name]
         if not policies:
             policy = self._call.find(RecordType.POLICY, name)
-            _, holder = self._authorize("Detach", name, policy)
+            action, holder = self._authorize("Detach", name, policy)
             if policy is None or policy.name != name:
                 raise not_found(RecordType.POLICY, name)
-            self._repetitions.append(_attachment(holder, policy, is_attached=False))
+            detach_call = self._call.as_iam(action)
+            removal = attachment_write(holder, policy, is_attached=False)
+            authorize_resolution(detach_call, holder, removal, documents_of(detach_call, policy))
+            self._repetitions.append(removal)
         for policy in policies:
             action, holder = self._authorize("Detach", name, policy)
             detach_call = self._call.as_iam(action)
@@ -101,12 +105,6 @@ class _Change:
             await self._call.iam(action, PolicyArn=arn, **holder)
         await record_repetitions(self._call.context, *self._repetitions)
         return list(dict.fromkeys(self._steps.values()))
-
-
-def _attachment(holder: Subject, policy: Subject, *, is_attached: bool) -> EntityWrite:
-    is_in_row = holder.type == USER and is_built_in(policy.id)
-    kind = ATTACHED_POLICY if is_in_row else holder.attachment_kind
-    return kind.write(holder.id, is_attached or None, policy.id)
 
 
 async def _apply_change(call: AdminCall, change: _Change, element: str) -> object:

@@ -14,6 +14,7 @@ from rucket.service.repeated_requests import record_repetitions
 from rucket.state.iam import links
 from rucket.state.iam.kinds import GROUP_DISABLED, RecordType
 from rucket.state.iam.user_facts import MEMBERSHIP
+from rucket.wire.iam.absent_items import authorize_resolution
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_deletion
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
@@ -63,7 +64,10 @@ async def _update_members(call: AdminCall) -> None:
             if group.name in group_names_of(call, user):
                 await call.iam("RemoveUserFromGroup", GroupName=group.name, UserName=user.name)
             else:
-                await record_repetitions(call.context, MEMBERSHIP.write(user.id, None, group.id))
+                iam_call = call.as_iam("RemoveUserFromGroup")
+                removal = MEMBERSHIP.write(user.id, None, group.id)
+                authorize_resolution(iam_call, user, removal, documents_of(iam_call, group))
+                await record_repetitions(call.context, removal)
     else:
         await _remove(call, call.subject(_GROUP, payload.group, "DeleteGroup"))
 

@@ -6,6 +6,7 @@ import os
 import random
 from contextlib import suppress
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from msgspec import structs
@@ -19,10 +20,13 @@ from rucket.model.buckets.configurations import (
     PUBLIC_ACCESS_BLOCK,
     encode_configuration,
 )
+from rucket.model.buckets.replication import REPLICATION, StoredReplication
 from rucket.model.buckets.suspensions import active_lifecycle, is_suspended
 from rucket.model.errors import S3Error
 from rucket.model.messages.region_messages import Result
 from rucket.policy.requester import Identity, NamedPolicy, Requester
+from rucket.service.bucket_replication.permissions import authorize_version
+from rucket.service.bucket_replication.targets import ReplicaRefusedError
 from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.plan import DeclaredBucket
 from rucket.service.geo.receiving.incoming import IncomingChanges
@@ -262,6 +266,17 @@ async def test_lifecycle_rules_do_not_reach_the_other_buckets_objects(sites, his
     await put_configuration(eu.site.gateway, eu.bucket("met"), LIFECYCLE, b"rules")
     await deliver_all(*regions)
     assert [active_lifecycle(each.bucket("met")) for each in regions] == [b"rules"] * 3
+
+
+async def test_replication_rules_do_not_copy_the_other_buckets_objects(sites):
+    regions = eu, us, _ = await private_and_public(sites, "created")
+    await us.configure(REPLICATION, encode_configuration(StoredReplication("role", ())), "met")
+    await deliver_all(*regions)
+    source = SimpleNamespace(bucket=eu.bucket("met"), metadata=None)
+
+    assert ("met", REPLICATION) in suspended(eu)
+    with pytest.raises(ReplicaRefusedError, match="suspended"):
+        authorize_version(eu.site.gateway, source, None)
 
 
 async def test_a_suspension_cancels_an_expiration_that_was_already_decided(sites):

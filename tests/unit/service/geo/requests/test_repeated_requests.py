@@ -244,6 +244,68 @@ async def test_withdrawing_access_through_another_region_takes_effect(sites, kin
     assert eu.conflicts() == us.conflicts() == []
 
 
+async def test_a_reformatted_policy_does_not_undo_a_revocation(sites):
+    regions = eu, us = await gateways(sites)
+    key = await eu.new_user("app", policy(reading()))
+    await eu.do("PUT /site?policy", public(""))
+    isolate(eu, us)
+    await eu.do("DELETE /site?policy")
+    await eu.iam.DeleteUserPolicy(**APP, PolicyName="p0")
+    await us.do("PUT /site?policy", public("") + "\n")
+    indented = json.dumps(json.loads(policy(reading())), indent=2, sort_keys=True)
+    await us.iam.PutUserPolicy(**APP, PolicyName="p0", PolicyDocument=indented)
+    await meet(eu, us)
+
+    assert (await readable_in(regions), await readable_in(regions, key)) == (set(), set())
+
+
+async def test_a_new_version_with_the_same_document_does_not_undo_a_revocation(sites):
+    regions = eu, us = await gateways(sites)
+    key, arn = await eu.new_user("app"), await eu.iam.new_policy("own", policy(reading()))
+    await eu.iam.AttachUserPolicy(**APP, PolicyArn=arn)
+
+    async def add_version(region, prefix):
+        document = policy(reading(prefix))
+        await region.iam.CreatePolicyVersion(
+            PolicyArn=arn, PolicyDocument=document, SetAsDefault=True
+        )
+
+    isolate(eu, us)
+    for region, prefix in ((eu, "open"), (us, ""), (us, "")):
+        await add_version(region, prefix)
+    await meet(eu, us)
+    assert await readable_in(regions, key) == OPEN
+    await add_version(us, "")
+    assert (await readable_in(regions, key), eu.conflicts()) == (BOTH, [])
+
+
+@pytest.mark.parametrize("kind", ["membership", "attachment", "inline policy"])
+async def test_removing_a_disputed_item_again_resolves_its_conflict(sites, kind):
+    regions = eu, us = await gateways(sites)
+    key, denial = await eu.new_user("app", policy(reading())), policy(reading("secret", "Deny"))
+    await eu.iam.CreateGroup(GroupName="limited")
+    await eu.iam.PutGroupPolicy(GroupName="limited", PolicyName="p", PolicyDocument=denial)
+    arn = await eu.iam.new_policy("limits", denial)
+    add, remove, item, more = {
+        "membership": ("AddUserToGroup", "RemoveUserFromGroup", {"GroupName": "limited"}, {}),
+        "attachment": ("AttachUserPolicy", "DetachUserPolicy", {"PolicyArn": arn}, {}),
+        "inline policy": (
+            *("PutUserPolicy", "DeleteUserPolicy"),
+            *({"PolicyName": "limits"}, {"PolicyDocument": denial}),
+        ),
+    }[kind]
+    await eu.iam.call(add, **APP, **item, **more)
+    isolate(eu, us)
+    await eu.iam.call(remove, **APP, **item)
+    await us.iam.call(add, **APP, **item, **more)
+    await meet(eu, us)
+    assert await readable_in(regions, key) == OPEN
+
+    await us.iam.call(remove, **APP, **item)
+    assert (await readable_in(regions, key), eu.conflicts()) == (BOTH, [])
+    assert await us.iam.error_of(remove, **APP, **item) == "NoSuchEntity"
+
+
 async def test_the_conflicts_of_a_deleted_user_are_not_listed(sites):
     eu, us = await gateways(sites)
     await eu.new_user("app", policy(reading("open")))

@@ -522,7 +522,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Updates the bucket's multi-region settings. The body has three optional string "
                 "fields: `home_region`, `consistency` and `reads`. The response lists the "
-                "`unaware_regions`, which have not confirmed the change."
+                "`unaware_regions` if some have not confirmed the change."
             ),
             None,
         ),

@@ -86,6 +86,7 @@ def test_an_application_keeps_working_through_rotations_behind_a_backlog_and_a_f
 
         eu.create_bucket(Bucket="app")
         eu.put_object(Bucket="app", Key="config", Body=b"config")
+        eu.put_object(Bucket="app", Key="video", Body=b"A grant waits for this overwrite.")
         iam.create_user(**user)
         old_policy, old_key = attach("old"), iam.create_access_key(**user)["AccessKey"]
         wait_until(lambda: permissions() == "current", "the status vouches for the first key")

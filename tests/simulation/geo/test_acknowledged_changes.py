@@ -157,7 +157,7 @@ def test_making_a_bucket_global_names_the_unaware_regions() -> None:
     async def story(regions: CoordinatedRegions) -> None:
         async def unaware() -> Any:
             response = await regions.do("eu", "PUT /_geo/buckets/data", '{"consistency": "Global"}')
-            return json.loads(response.body)["unaware_regions"]
+            return json.loads(response.body).get("unaware_regions", [])
 
         await prepare(regions)
         regions.isolate("ap")

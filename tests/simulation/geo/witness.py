@@ -51,7 +51,7 @@ from rucket.state.rows import (
 from rucket.state.rules.bucket_merging import bucket_state, joined_region_name
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.object_versions import find_version, name_of
-from rucket.state.versions.tombstones import conflict_winner, find_tombstone
+from rucket.state.versions.tombstones import conflict_winner, find_any_tombstone
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.revocations import IdentityHistory, identities
 from tests.simulator.errors import SimulationError
@@ -191,7 +191,7 @@ class RegionWitness(EventWitness):
                 removal = find_removal(here, change)
                 if removal is None or self._clashes(change.bucket_name, other):
                     return True
-                stone = find_tombstone(there, change.bucket_name, change.key, removal[0])
+                stone = find_any_tombstone(there, change.bucket_name, change.key, removal[0])
                 return stone is not None and stone.hlc >= hlc
             case BucketChange():
                 if _is_deleted_elsewhere(here, there, change.name):

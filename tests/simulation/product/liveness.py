@@ -124,6 +124,8 @@ async def verify(deployment, region, *, keeps_all=False):
         keeps = keeps_all or bucket in LOCK_BUCKETS or deployment.random.random() < 0.3
         deployment.model.decided(bucket, [gap for gap in gaps if gap["bucket"] == bucket], keeps)
         request = {"action": "keep" if keeps else "delete", "bucket": bucket}
+        if keeps:
+            request["allows_expiry"] = True
         response = await region.send("POST", "/_geo/resolve", json.dumps(request).encode())
         if response and response.status == 200:
             await claims.comparison_result(deployment, region, json.loads(response.body)["token"])

@@ -75,7 +75,7 @@ async def set_bucket_placement(
     }
     changed = msgspec.structs.replace(placement_of(bucket), **updates)
     await put_configuration(context, bucket, PLACEMENT, encode_configuration(changed))
-    unaware = await _announce(context, name)
+    unaware = await _announce(context, name) or msgspec.UNSET
     return msgspec.structs.replace(view_placement(context, name), unaware_regions=unaware)
 
 

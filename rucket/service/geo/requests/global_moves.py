@@ -12,7 +12,6 @@ from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import placement_of
 from rucket.service.geo.sending.delivery import TIMEOUT_S
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
-from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.state.changes import RemovalChange
 from rucket.state.rows import find_bucket
 
@@ -73,8 +72,11 @@ async def announce_global_copy(
     sender = context.settings.region, context.index, coordinator.outgoing
 
     async def deliver(peer: Peer) -> None:
-        with suppress(TimeoutError):
+        with suppress(OperatingError, TimeoutError):
             delivery = require_replacements(*sender, peer, [deletion])
             await peer.messages.within(RESPONSE_TIMEOUT_S, delivery)
 
-    await ask_reachable(context, coordinator.keys.peers.values(), deliver)
+    # The deletion contacts a region even if its stream is down or paused, so the copy does too.
+    peers = [each for each in coordinator.keys.peers.values() if not each.is_unresponsive]
+    if peers:
+        await for_each_concurrently(context.tasks, peers, deliver, len(peers))

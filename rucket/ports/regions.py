@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
     from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
@@ -85,6 +85,26 @@ class ForwardedStream(Protocol):
 
     def abort(self) -> None:
         """Closes the connection. A call that is in progress in another thread fails."""
+        ...
+
+
+T = TypeVar("T")
+
+
+@runtime_checkable
+class NodeChoice(Protocol):
+    """A `PeerRegion` that can reach its region through more than one node."""
+
+    @property
+    def node_count(self) -> int:
+        """The number of nodes."""
+        ...
+
+    def at_other_node(self, offset: int, call: Callable[[], T]) -> T:
+        """Runs `call`, whose requests start `offset` nodes after the node that is in use.
+
+        If the node in use stays silent meanwhile, later requests go to the node that responded.
+        """
         ...
 
 

@@ -34,7 +34,7 @@ from rucket.net.clients.http_client import REQUEST_ERRORS
 from rucket.net.regions.forwarded_call import ForwardedCall
 from rucket.net.regions.link_compression import LinkCompression
 from rucket.observe.tracing.traces import TRACE_PARENT
-from rucket.ports.regions import ForwardedResponse, PeerRegion
+from rucket.ports.regions import ForwardedResponse, NodeChoice, PeerRegion
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
@@ -57,7 +57,11 @@ _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 T = TypeVar("T")
 
 
-class RegionClient(PeerRegion):
+class _Route(threading.local):
+    offset = 0
+
+
+class RegionClient(PeerRegion, NodeChoice):
     """A thread-safe client for a peer region.
 
     Args:
@@ -72,6 +76,8 @@ class RegionClient(PeerRegion):
         self._name = name
         self._nodes = nodes
         self._preferred_index = 0
+        self._response_counts = [0] * len(nodes)
+        self._route = _Route()
         self._wait_s = wait_s
         self._closed = threading.Event()
         self._compression = LinkCompression()
@@ -80,6 +86,19 @@ class RegionClient(PeerRegion):
     @override
     def name(self) -> str:
         return self._name
+
+    @property
+    @override
+    def node_count(self) -> int:
+        return len(self._nodes)
+
+    @override
+    def at_other_node(self, offset: int, call: Callable[[], T]) -> T:
+        self._route.offset = offset
+        try:
+            return call()
+        finally:
+            self._route.offset = 0
 
     @override
     def handshake(self, local_region: str) -> RegionHandshake:
@@ -165,11 +184,10 @@ class RegionClient(PeerRegion):
 
     def _first_response(self, send: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
-        reasons = []
-        for index in (
-            *range(self._preferred_index, len(self._nodes)),
-            *range(self._preferred_index),
-        ):
+        reasons, preferred = [], self._preferred_index
+        response_count = self._response_counts[preferred]
+        for step in range(len(self._nodes)):
+            index = (preferred + self._route.offset + step) % len(self._nodes)
             if self._closed.is_set():
                 raise RegionUnreachableError(f"the client for region {self._name} is closed")
             node = self._nodes[index]
@@ -179,7 +197,10 @@ class RegionClient(PeerRegion):
                 self._raise_if_unauthenticated(node, error)
                 reasons.append(f"{node.host_header}: {_cause(error)}")
             else:
-                self._preferred_index = index
+                # A slow node stays in use, because it has the unfinished uploads.
+                if index != preferred and self._response_counts[preferred] == response_count:
+                    self._preferred_index = index
+                self._response_counts[index] += 1
                 return response
         raise RegionUnreachableError(f"region {self._name} is not responding: {'; '.join(reasons)}")
 

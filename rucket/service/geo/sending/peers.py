@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.ports.regions import NodeChoice
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -20,6 +22,8 @@ RESPONSE_TIMEOUT_S: Final = 3.0
 
 _PENDING_CALLS_MAX: Final = 4096
 _PROBE_PAUSE_S: Final = 0.5
+_NEXT_NODE_AFTER_S: Final = 0.7
+_NODES_ASKED_MAX: Final = 4
 _REFUSALS_RETRIED: Final = 2
 _REFUSAL_PAUSE_S: Final = 0.1
 
@@ -50,7 +54,7 @@ class Peer:
         self._pending_count = 0
 
     async def ask(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Makes a call that a client request can do without.
+        """Makes a call that a client request can do without. The call must be safe to repeat.
 
         After a timeout, handshakes run in the background until the region responds again, so that
         no further request waits for it.
@@ -69,19 +73,39 @@ class Peer:
         if self.is_unresponsive:
             raise RegionUnreachableError(f"region {self.name} is not responding")
         try:
-            return await self.call(self.messages, RESPONSE_TIMEOUT_S, work, *arguments)
+            return await self._call_any_node(partial(work, *arguments))
         except RegionUnreachableError as error:
             if isinstance(error.__cause__, TimeoutError) and not self.is_unresponsive:
                 self.is_unresponsive = True
                 self.messages.spawn(self._probe(), "probe region")
             raise
 
+    async def _call_any_node(self, work: Callable[[], T]) -> T:
+        """Repeats a late call at further nodes, so that one silent node does not hide a cluster."""
+        result: Promise[T] = self.messages.promise()
+        self._start(self.messages, result, work)
+        if not isinstance(self.region, NodeChoice) or self.region.node_count == 1:
+            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
+        repeating = self.messages.spawn(self._repeat(self.region, result, work), "call other nodes")
+        try:
+            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
+        finally:
+            repeating.cancel()
+
+    async def _repeat(self, nodes: NodeChoice, result: Promise[T], work: Callable[[], T]) -> None:
+        for offset in range(1, min(nodes.node_count, _NODES_ASKED_MAX)):
+            await self.messages.sleep(_NEXT_NODE_AFTER_S)
+            # Calls to the silent node may fill `messages`. An error must not hide a slow response.
+            with suppress(RegionUnreachableError):
+                call = partial(nodes.at_other_node, offset, work)
+                self._start(self.decisions, result, call, reports_errors=False)
+
     async def _probe(self) -> None:
         """Waits until a call no longer times out. A call that fails at once delays no request."""
         try:
             while True:
                 try:
-                    await self.call(self.messages, RESPONSE_TIMEOUT_S, self.region.handshake, "")
+                    await self._call_any_node(partial(self.region.handshake, ""))
                 except OperatingError as error:
                     if isinstance(error.__cause__, TimeoutError):
                         await self.messages.sleep(_PROBE_PAUSE_S)
@@ -99,21 +123,30 @@ class Peer:
             RegionUnreachableError: the call timed out, and may still take effect. Also raised
                 without making the call if too many earlier calls are pending.
         """
+        result: Promise[T] = pool.promise()
+        self._start(pool, result, partial(work, *arguments))
+        return await self._wait(pool, timeout_s, result)
+
+    def _start(
+        self, pool: Tasks, result: Promise[T], work: Callable[[], T], *, reports_errors: bool = True
+    ) -> None:
         if self._pending_count >= _PENDING_CALLS_MAX:
             raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
-        result: Promise[T] = pool.promise()
 
         async def run() -> None:
             # A thread cannot be cancelled, so a call counts as pending even after its timeout.
             try:
-                result.set_result(await pool.run_blocking(work, *arguments))
+                result.set_result(await pool.run_blocking(work))
             except Exception as error:  # noqa: BLE001 -- raised in the caller
-                result.set_exception(error)
+                if reports_errors:
+                    result.set_exception(error)
             finally:
                 self._pending_count -= 1
 
         self._pending_count += 1
         pool.spawn(run(), "call region")
+
+    async def _wait(self, pool: Tasks, timeout_s: float, result: Promise[T]) -> T:
         try:
             return await pool.within(timeout_s, result)
         except TimeoutError as error:

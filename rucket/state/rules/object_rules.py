@@ -455,6 +455,8 @@ def rename_object(
         metadata = with_causal_history(
             command.region, metadata, None if replaced is None else replaced[0]
         )
+        if replaced is not None:
+            metadata = as_replacement(transaction, metadata, replaced[0])
         location = command.bucket_name, command.source_key
         move = move_of_rename(command, hlc)
         _record_removal(command.region, hlc, location, source[0], transaction, overwrite, move=move)

@@ -82,7 +82,7 @@ class QuietRegions:
         await self._tasks.sleep(delay_s)
 
     async def request(
-        self, region: str, request: str, body: str = "", *, is_root: bool = True
+        self, region: str, request: str, body: str = "", *, is_root: bool = True, headers=None
     ) -> HttpResponse:
         """The answer of a region to a request such as ``PUT /bucket?cors=``."""
         method, target = request.split(" ", 1)
@@ -90,7 +90,7 @@ class QuietRegions:
         client = self._clients[region, is_root]
         for _ in range(_TRIES_MAX):
             try:
-                return (await client.send(method, path, query, {}, body.encode()))[1]
+                return (await client.send(method, path, query, headers or {}, body.encode()))[1]
             except (ConnectionLostError, TimeoutError):  # a client hangs up now and then
                 continue
         raise AssertionError(f"{region} doesn't answer")

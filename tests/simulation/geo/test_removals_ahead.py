@@ -114,6 +114,30 @@ def test_a_removal_overtakes_more_uploads_than_the_stream_has_queued(is_versione
     run_scenario(story)
 
 
+@pytest.mark.parametrize(
+    ("request_line", "header"),
+    [
+        ("PUT /bucket/secret?renameObject=", "x-amz-rename-source"),
+        ("POST /bucket/secret?x-rucket-move=", "x-amz-copy-source"),
+        ("PUT /bucket/secret", "x-amz-copy-source"),
+    ],
+    ids=["rename", "move", "copy"],
+)
+def test_a_grant_follows_an_overwrite_with_an_object_in_transit(slow, request_line, header):
+    async def story(regions):
+        await _begin(regions)
+        slow[b"p" * 100] = 1.0
+        for number in range(30):
+            await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
+        await _send(regions, "PUT /bucket/draft", "p" * 5000)
+        response = await regions.request("eu", request_line, headers={header: "/bucket/draft"})
+        assert response.status == 200, response.body
+        await _grant(regions, 30)
+        assert await _shown(regions, "secret") == "p" * 5000
+
+    run_scenario(story)
+
+
 def test_a_write_goes_ahead_once_the_version_that_it_beats_has_arrived(slow):
     async def story(regions):
         await _begin(regions)

@@ -755,7 +755,7 @@ _GUARANTEES = tuple(
         f"{regions} are 100 ms apart. Clients switch regions between their requests for objects, "
         "buckets and identities, with and without partitions. The guarantees between regions hold.",
         (),
-        duration_s=120,
+        duration_s=140,
         needs=_NEEDS_REGIONS | ({Requirement.POSTGRES} if RegionMode.DATABASE in modes else set()),
         regions=modes,
     )

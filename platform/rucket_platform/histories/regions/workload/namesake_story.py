@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 from http import HTTPStatus
 from itertools import product
 from typing import TYPE_CHECKING, Final
@@ -53,14 +52,14 @@ _SETTINGS: Final = (
     (ACL, PUBLIC),
     (BLOCK, IGNORING),
 )
-_NAME_COUNT: Final = 2
+_NAME_COUNT: Final = 3
 _EXPIRY_POLL_S: Final = 0.5
 _EXPIRY_POLL_COUNT: Final = 30
 _POLLS_PER_PASS: Final = 6
 
 
 class NamesakeStory(Story):
-    """All buckets belong to one owner. Each round starts with a new name."""
+    """All buckets belong to one owner. The story uses a few names in turn."""
 
     steps_per_round = 4
 
@@ -73,7 +72,8 @@ class NamesakeStory(Story):
         self._settings = source.choices(_SETTINGS, (3, 2, 3, 1, 1), k=source.choice((1, 1, 2, 3)))
         self._items = list(dict.fromkeys(item for item, _ in self._settings))
         self._has_rules = self._has_canary = False
-        self._step_count = 0
+        self._turn = 0
+        self._used_names: dict[str, None] = {}
 
     @override
     async def set_up(self) -> None:
@@ -89,16 +89,18 @@ class NamesakeStory(Story):
 
     @override
     async def step(self) -> None:
-        name = self._names[self._step_count // self.steps_per_round % _NAME_COUNT]
-        self._step_count += 1
+        name = self._names[self._turn % _NAME_COUNT]
+        self._used_names[name] = None
+        self._turn += self.chance(0.25)
         region = await self.move_on()
         # Each region has its usual owner, so that two owners often create the same name.
         usual = self.owners[self.regions.index(region) % len(self.owners)]
         bucket = self._bucket(name, self.random.choice((usual, usual, *self.owners)))
-        if self.chance(0.35):
+        if self.chance(0.4):
             await self._remove(bucket, region)
             if self.chance(0.5):
                 await self._put(bucket, await self.move_on())
+                self._turn += self.chance(0.7)  # Further steps would often hide the outcome.
                 return
         # An owner who creates a bucket twice may get status 200, which would hide the old bucket.
         if is_new := (await bucket.list_versions(region)).is_refused:
@@ -128,7 +130,7 @@ class NamesakeStory(Story):
     async def _remove(self, bucket: Bucket, region: str) -> None:
         """Deletes some settings, usually the objects that the region lists, and the bucket."""
         for item in self._items:
-            if self.chance(0.6):
+            if self.chance(0.75):
                 await store(bucket, region, item, ABSENT)
         if self.chance(0.8):
             for entry in (await bucket.list_versions(region)).entries:
@@ -138,7 +140,7 @@ class NamesakeStory(Story):
     @override
     async def inspect(self, region: str) -> None:
         for owner in self.owners:
-            for name in self._names[: math.ceil(self._step_count / self.steps_per_round)]:
+            for name in self._used_names:
                 survey = Call(Kind.LIST_BUCKETS, "ListBuckets", region, name, actor=owner)
                 response = await self.client.send(survey, s3("GET", f"/?prefix={name}"))
                 listed = elements(response.body.decode(), "Name")

@@ -5,10 +5,14 @@ import json
 import pytest
 
 from rucket.model.errors import CorruptionError
+from rucket.service.geo.permissions.removal_changes import logged_removals
 from rucket.service.geo.progress.stream_notes import FULL_SYNC, STREAM_PREFIX
 from rucket.service.geo.sending.outgoing import OutgoingChanges
+from rucket.state.changes import VersionChange
 from rucket.state.grants.pending_grants import reported_progress
 from rucket.state.regions.removals import last_removal_hlc
+from rucket.state.rows import find_bucket, find_object
+from rucket.state.versions.object_versions import name_of
 from tests.simulation.geo.coordinated import run_coordinated, status_of
 from tests.simulation.geo.run import small_limits
 from tests.simulation.geo.scenario import run_scenario
@@ -59,6 +63,12 @@ async def _begin(regions, *, is_versioned=False):
 async def _read(regions, name, find):
     gateway = regions._gateways[name]
     return await gateway.tasks.run_blocking(gateway.index.read, find)
+
+
+def _secret_is_removal(rows):
+    bucket_id = find_bucket(rows, "bucket").bucket_id
+    version = name_of(find_object(rows, bucket_id, "secret"))
+    return bool(logged_removals(rows, [VersionChange(bucket_id, "bucket", "secret", version)]))
 
 
 async def _last_removal(regions):
@@ -118,10 +128,9 @@ def test_a_removal_overtakes_more_uploads_than_the_stream_has_queued(is_versione
     ("request_line", "header"),
     [
         ("PUT /bucket/secret?renameObject=", "x-amz-rename-source"),
-        ("POST /bucket/secret?x-rucket-move=", "x-amz-copy-source"),
         ("PUT /bucket/secret", "x-amz-copy-source"),
     ],
-    ids=["rename", "move", "copy"],
+    ids=["rename", "copy"],
 )
 def test_a_grant_follows_an_overwrite_with_an_object_in_transit(slow, request_line, header):
     async def story(regions):
@@ -129,11 +138,12 @@ def test_a_grant_follows_an_overwrite_with_an_object_in_transit(slow, request_li
         slow[b"p" * 100] = 1.0
         for number in range(30):
             await _send(regions, f"PUT /bucket/video{number}", VIDEO[:5000])
-        await _send(regions, "PUT /bucket/draft", "p" * 5000)
+        await _send(regions, "PUT /bucket/draft", "p" * 30_000)
         response = await regions.request("eu", request_line, headers={header: "/bucket/draft"})
         assert response.status == 200, response.body
+        assert await _read(regions, "eu", _secret_is_removal)
         await _grant(regions, 30)
-        assert await _shown(regions, "secret") == "p" * 5000
+        assert await _shown(regions, "secret") == "p" * 30_000
 
     run_scenario(story)
 

@@ -73,12 +73,7 @@ def evaluate(
             Requirement.STACK in scenario.needs and Requirement.FRONT not in scenario.needs
         )
         return (
-            _check_durability(
-                records,
-                histories,
-                scenario.hypothesis.clock_skew_s,
-                can_miss_objects=not scenario.load.is_versioned,
-            ),
+            _check_durability(records, histories, scenario.hypothesis.clock_skew_s),
             _check_atomicity(records),
             *([_check_replicated_versions(records)] if scenario.load.is_versioned else []),
             _check_convergence(scenario, records.convergence, records.divergence_count),
@@ -132,8 +127,6 @@ def _check_durability(
     records: ClientRecords,
     histories: Mapping[str, Sequence[Operation]],
     tolerance_s: float = 0.0,
-    *,
-    can_miss_objects: bool = False,
 ) -> Verdict:
     """Check that the final read of each key reflects the last acknowledged change.
 
@@ -142,7 +135,6 @@ def _check_durability(
     Args:
         histories: The operations on each key.
         tolerance_s: Two changes must be at least this far apart for their order to be checked.
-        can_miss_objects: Whether a deletion has no effect in a region that lacks the object.
     """
     problems = [
         f"key {key} could not be read through {endpoint} after the faults"
@@ -162,9 +154,7 @@ def _check_durability(
         if last is None or last.started_s < max(change.ended_s for change in done):
             problems.append(f"key {key} could not be read after its last acknowledged change")
             continue
-        if can_miss_objects and None not in last.values:
-            done = _without_early_deletions(done, history, last)
-        newest_start_s = max((change.started_s for change in done), default=0) - tolerance_s
+        newest_start_s = max(change.started_s for change in done) - tolerance_s
         admissible = {
             value
             for change in changes
@@ -179,22 +169,6 @@ def _check_durability(
     if not acknowledged:
         problems.append("no change was acknowledged, so durability was not tested")
     return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
-
-
-def _without_early_deletions(
-    changes: Sequence[Operation], history: Sequence[Operation], last: Operation
-) -> list[Operation]:
-    """Leave out deletions whose endpoint had not yet stored or returned the final value."""
-    arrived_s: dict[str, float] = {}
-    for operation in sorted(history, key=lambda operation: operation.ended_s):
-        if operation.outcome is OperationOutcome.DONE and operation.values == last.values:
-            arrived_s.setdefault(operation.endpoint, operation.ended_s)
-    return [
-        change
-        for change in changes
-        if change.kind is not Kind.DELETE
-        or arrived_s.get(change.endpoint, math.inf) <= change.started_s
-    ]
 
 
 def _check_atomicity(records: ClientRecords) -> Verdict:

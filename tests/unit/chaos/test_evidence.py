@@ -137,26 +137,14 @@ def test_the_history_includes_writes_with_an_unknown_outcome():
     assert (lines[2]["outcome"], lines[2]["ended_s"]) == ("unknown", None)
 
 
-@pytest.mark.parametrize(
-    ("name", "steps", "is_valid"),
-    [
-        ("regions-one-way", "delete@eu", True),
-        ("regions-one-way", "read@us delete@eu read@eu", True),
-        ("regions-one-way", "delete@us", False),
-        ("regions-one-way", "read@eu delete@eu", False),
-        ("regions-one-way", "delete@eu read@eu delete@eu", False),
-        ("regions-one-way", "write@eu delete@eu", False),
-        ("regions-cut", "delete@eu", False),
-        ("kill-all", "delete@eu", False),
-    ],
-)
-def test_an_object_may_survive_a_deletion_only_in_a_region_that_may_lack_it(name, steps, is_valid):
+@pytest.mark.parametrize("name", ["regions-one-way", "regions-cut", "kill-all"])
+def test_an_object_must_not_survive_its_deletion_in_any_region(name):
     scenario = next(scenario for scenario in SCENARIOS if scenario.name == name)
     records = ClientRecords(convergence=None if scenario is KILL_ALL else Convergence(0, 1))
-    for second, step in enumerate(f"write@us {steps} read@us".split()):
+    for second, step in enumerate(["write@us", "delete@eu", "read@us"]):
         kind, endpoint = step.split("@")
         value = {"write": f"w/{second}", "read": "w/0", "delete": None}[kind]
         operation = records.history.start("client", "k/00", Kind(kind), value, second)
         operation.ended_s, operation.outcome = second + 0.5, OperationOutcome.DONE
         operation.endpoint = endpoint
-    assert verdicts(records, scenario)["durability"].passed is is_valid
+    assert not verdicts(records, scenario)["durability"].passed

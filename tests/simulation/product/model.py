@@ -106,14 +106,12 @@ class Model:
         holders: the regions that have ever held each version.
         deleted: the region in which each version was first deleted or hidden, for a valid reason.
         skew_s: the largest difference that two clocks have had.
-        global_buckets: the buckets whose writes wait for a majority of the regions.
     """
 
     def __init__(self, now_s, activity, log):
         self.origins, self.deleted = {}, {}
         self.now_s = now_s
         self.skew_s = SKEW_S
-        self.global_buckets = set()
         self.locks = LockModel(self)
         self._kept_buckets, self._discarded = set(), set()
         self._activity = activity
@@ -122,7 +120,6 @@ class Model:
         self._versions = defaultdict(list)
         self.holders = defaultdict(list)
         self._expiration_markers = set()
-        self._late_arrivals = set()
 
     def fork(self, versions, region):
         """Returns a model for a restored backup, in which no later change of the rules applies."""
@@ -212,8 +209,6 @@ class Model:
                 region.expired_alone.remove(version)
             elif version in region.removed and not self.may_return(version):
                 raise ResurrectionError(f"{version} has returned to {region.name}")
-            if version in self.deleted and self._is_unfinished_global_write(version):
-                self._late_arrivals.add((region, version))
             self.holders[version].append(region)
             if version not in self.origins:
                 self._add(region, version)
@@ -272,15 +267,7 @@ class Model:
             if is_expired and not self._is_due(version, "expiration_days", version.created_s):
                 raise VersionLostError(f"{version} expired in {region.name}, but was not due")
 
-    def _is_unfinished_global_write(self, version):
-        return version.bucket in self.global_buckets and any(
-            each.write_id == version.write_id and each.acknowledged_s == math.inf
-            for each in self._requests[version.path]
-        )
-
     def _check_move(self, region, version):
-        if (region, version) in self._late_arrivals:
-            return  # The manual admits that a move can overtake an unfinished Global write.
         requests = self._requests[version.path]
         moves = [each for each in requests if each.is_move and each.source == version.path]
         copies = [

@@ -121,7 +121,6 @@ class Workload:
     async def enable_global_writes(self, region):
         """Makes the unversioned bucket wait for a majority of the regions."""
         await region.require("PUT", f"/_geo/buckets/{PLAIN}", '{"consistency": "Global"}')
-        self._model.global_buckets.add(PLAIN)
 
     async def create_versioned_bucket(self, region, bucket):
         """Creates a bucket that the random clients do not use."""

@@ -181,7 +181,6 @@ async def compare(deployment, region, *, reads_data=False):
         for version in sorted(each.unreadable_versions(lost) & before[each][0])
     )
     judge(deployment, region, "regions equal", objections)
-    region.contents.was_verified = True
     return view
 
 

@@ -93,7 +93,6 @@ class Contents:
         inherited: the versions with which the region has returned from a snapshot or a backup.
         missed_deletions: the versions that each peer had deleted when the region returned.
         inherited_position: the end of the log in that snapshot.
-        was_verified: whether `geo verify` has reported `equal` in this region.
         is_restored: whether the region was restored from a backup.
         expired_alone: the versions that lifecycle rules removed before the region rejoined.
         past_blobs: the IDs of all blobs that the region has ever referenced.
@@ -111,7 +110,7 @@ class Contents:
         self.past_blobs = set()
         self.removed_buckets = set()
         self.position = self.inherited_position = 0
-        self.is_lost = self.has_transitioned = self.was_verified = False
+        self.is_lost = self.has_transitioned = False
         self.snapshot = self.inherited_snapshot = None
         self._observer = observer
         self._on_change = on_change

@@ -225,22 +225,7 @@ class Model:
             self._check_expiration_markers(region, path)
         for bucket in sorted(region.buckets):
             if bucket in region.removed_buckets - self._kept_buckets:
-                if not self._has_old_state_twice(region, bucket):
-                    raise BucketRevivedError(f"bucket {bucket} has returned to {region.name}")
-                region.removed_buckets.remove(bucket)
-
-    def _has_old_state_twice(self, region, bucket):
-        """Whether a region with old state has missed a version that another old state still has.
-
-        The manual warns that the region accepts such a version, which also restores its bucket.
-        """
-        is_returning = region.inherited_snapshot is not None and not region.was_verified
-        return is_returning and any(
-            version in holder.inherited and version in holder.versions and not holder.is_lost
-            for version, holders in self.holders.items()
-            if version.bucket == bucket and region not in holders
-            for holder in holders
-        )
+                raise BucketRevivedError(f"bucket {bucket} has returned to {region.name}")
 
     def _add(self, region, version):
         self.origins[version] = region

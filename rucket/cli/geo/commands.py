@@ -227,9 +227,10 @@ def conflicts(
 
 def _describe_setting_conflict(conflict: dict[str, Any]) -> str:
     request = f"request in {conflict['region']} at {format_time(conflict['changed_ms'])}"
+    result = "its rules do not run" if conflict["setting"] == "lifecycle" else "both values apply"
     effect = {
         "overwritten": f"a change in another region has prevailed over the {request}",
-        "both-apply": f"the {request} had not seen the current value, so both values apply",
+        "both-apply": f"the {request} had not seen the current value, so {result}",
         "suspended": "the bucket has merged with another bucket, so this setting is suspended",
     }[conflict["reason"]]
     return (

@@ -177,5 +177,5 @@ class TasksWithWays(SimulatedTasks):
             except OperatingError as error:
                 done.set_exception(error)
 
-        self.spawn(execute(), work.__name__)
+        self.spawn(execute(), getattr(work, "func", work).__name__)
         return await done

@@ -9,9 +9,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from rucket.model.buckets.configurations import LIFECYCLE
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.records import Record
 
 if TYPE_CHECKING:
@@ -48,7 +47,7 @@ _NO_SUSPENSION: Final = Suspension((), {})
 
 @lru_cache(maxsize=64)
 def _decode(document: bytes) -> Suspension:
-    return msgspec.msgpack.decode(document, type=Suspension)
+    return msgpack_decoder(Suspension).decode(document)
 
 
 def suspension_of(bucket: BucketInfo) -> Suspension:

@@ -26,6 +26,7 @@ import msgspec
 from msgspec.structs import replace
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.objects.imports import IMPORT
 from rucket.model.records import Incarnation, Register
@@ -53,7 +54,7 @@ UNTRACKED_DOCUMENTS: Final = (OBJECT_LOCK, IMPORT)
 ENDED_INCARNATIONS_MAX: Final = 8
 """The number of deleted buckets with one name whose settings are kept."""
 
-_DECODER: Final = msgspec.json.Decoder(Incarnations)
+_DECODER: Final = json_decoder(Incarnations)
 
 
 def tracks_incarnations(snapshot: Snapshot) -> bool:

@@ -17,8 +17,7 @@ import json
 import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.entities import EntityKey
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.setting_requests import SettingRequest
@@ -75,7 +74,7 @@ class Setting(NamedTuple):
     @classmethod
     def decode(cls, text: str) -> Setting:
         """The inverse of `encode`."""
-        return msgspec.json.decode(text, type=cls)
+        return json_decoder(cls).decode(text)
 
     def encode(self) -> str:
         """Returns the owner part of the keys of the setting's requests."""

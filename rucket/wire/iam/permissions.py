@@ -187,8 +187,7 @@ async def _detach(subject_type: str, call: Call) -> Value:
     with call.context.index.snapshot() as snapshot:
         attached = attached_policies_of(snapshot, subject)
     detached = [each for each in attached if each.arn == policy.arn]
-    policy_ids = [each.id for each in detached]
-    if not policy_ids:
+    if not detached:
         if (absent := find_subject(call, RecordType.POLICY, policy.arn)) is not None:
             removal = attachment_write(subject, absent, is_attached=False)
             if await resolve_by_removal(call, subject, removal, documents_of(call, absent)):
@@ -198,12 +197,17 @@ async def _detach(subject_type: str, call: Call) -> Value:
         authorize_removal(call, subject, documents_of(call, each))
         check_detachment(call, subject, each)
     call.stop_if_dry_run()
-    if subject_type == USER and is_built_in(policy_ids[0]):
-        await iam.detach_policy(call.context, subject.user, policy_ids[0])
+    await detach_policies(call, subject, detached)
+    return {}
+
+
+async def detach_policies(call: Call, subject: Subject, detached: list[Subject]) -> None:
+    """Detaches the policies that share one ARN. The caller must have authorized the request."""
+    if subject.type == USER and is_built_in(detached[0].id):
+        await iam.detach_policy(call.context, subject.user, detached[0].id)
     else:
         writes = [subject.attachment_kind.write(subject.id, None, each.id) for each in detached]
         await commit_writes(call.context, *writes)
-    return {}
 
 
 async def _list_attached(subject_type: str, call: Call) -> Value:

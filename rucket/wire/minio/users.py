@@ -17,11 +17,12 @@ from rucket.service.identity.user_administration import NewAccessKey
 from rucket.service.minio import users
 from rucket.service.minio.admin_action_translation import CHOOSE_ACCESS_KEY, SET_USER_STATUS
 from rucket.state.iam.links import USER
+from rucket.state.users.user_view import find_user_by_id
 from rucket.wire.iam.access_keys import authorize_new_key
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
-from rucket.wire.iam.declared import check_deletion
+from rucket.wire.iam.declared import check_deletion, check_detachment
 from rucket.wire.iam.groups import groups_of
-from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
+from rucket.wire.iam.permissions import attached_policies_of, detach_policies, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY, subject_of_user
 from rucket.wire.minio.call import Route, parse_enabled_status
@@ -159,6 +160,7 @@ async def _remove(call: AdminCall) -> None:
         call.authorize("DetachUserPolicy", user, {POLICY_KEY: (policy.arn,)})
         detach_call = call.as_iam("DetachUserPolicy")
         authorize_removal(detach_call, user, documents_of(detach_call, policy))
+        check_detachment(detach_call, user, policy)
     if inline:
         call.authorize("DeleteUserPolicy", user)
         authorize_removal(call.as_iam("DeleteUserPolicy"), user, inline.values())
@@ -170,10 +172,13 @@ async def _remove(call: AdminCall) -> None:
         with suppress(NoSuchEntity, NoSuchAccessKey):
             await iam.remove_access_key(gateway, user.user, key.access_key_id)
     for arn in {policy.arn for policy in attached}:
-        await call.iam("DetachUserPolicy", UserName=user.name, PolicyArn=arn)
+        detached = [policy for policy in attached if policy.arn == arn]
+        await detach_policies(call.as_iam("DetachUserPolicy"), user, detached)
     for name in inline:
         await iam.delete_policy(gateway, user.user, name)
-    await call.iam("DeleteUser", UserName=user.name)
+    # The name is not resolved again, because another region's user may have taken it meanwhile.
+    if current := gateway.index.read(lambda snapshot: find_user_by_id(snapshot, user.id)):
+        await iam.delete_iam_user(gateway, current)
 
 
 async def _delete_service_keys(call: AdminCall, user: Subject) -> None:

@@ -190,4 +190,5 @@ def test_every_replicated_kind_is_classified():
     declared = {value for name, value in vars(configurations).items() if name.isupper()}
     names = {each for each in declared if isinstance(each, str)}
     names |= {values[name] for name in used if name in values and not hasattr(configurations, name)}
-    assert names - {"earlier-access"} == set(DOCUMENT_EFFECTS)
+    derived = {"earlier-access", "suspension", "former-names"}
+    assert names - derived == set(DOCUMENT_EFFECTS)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import NoSuchAccessKey, NoSuchEntity
+from rucket.model.errors import DeleteConflict, NoSuchAccessKey, NoSuchEntity
 from rucket.service.authorization.admin_actions import decide_admin_action
 from rucket.service.identity import iam, service_keys
 from rucket.service.identity.user_administration import NewAccessKey
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from rucket.wire.iam.subjects import Subject
     from rucket.wire.minio.call import AdminCall
 
+_REMOVAL_RETRIES: Final = 2
 _USERS_PER_SLICE: Final = 100
 
 
@@ -150,7 +151,19 @@ async def _remove(call: AdminCall) -> None:
 
     Nothing changes unless the requester has permission for every step.
     """
-    gateway, user = call.context, call.subject(USER, _name(call), "DeleteUser")
+    user = call.subject(USER, _name(call), "DeleteUser")
+    for _ in range(_REMOVAL_RETRIES):
+        with suppress(DeleteConflict):  # A key or policy has arrived from another region.
+            return await _remove_once(call, user)
+        with call.context.index.snapshot() as snapshot:
+            if (current := find_user_by_id(snapshot, user.id)) is None:
+                return None
+            user = subject_of_user(current)
+    return await _remove_once(call, user)
+
+
+async def _remove_once(call: AdminCall, user: Subject) -> None:
+    gateway = call.context
     keys = iam.access_keys_of(gateway, user.user)
     with gateway.index.snapshot() as snapshot:
         attached, inline = attached_policies_of(snapshot, user), inline_policies_of(snapshot, user)

@@ -38,3 +38,7 @@ def test_the_guarantees_hold_with_a_cluster(mode):
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second
+
+
+def test_a_user_is_removed_although_its_permissions_are_still_arriving():
+    check(run_seed(5109))

@@ -13,7 +13,7 @@ from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
 from rucket.state.access.suspended_settings import suspended_settings
-from rucket.state.credentials.service_keys import SERVICE_KEY_KINDS
+from rucket.state.credentials.service_keys import DISABLED_BY, SERVICE_KEY_KINDS
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.setting_conflicts import setting_conflicts
 from rucket.state.iam import kinds, user_facts
@@ -139,7 +139,9 @@ def list_setting_conflicts(snapshot: Snapshot, bucket: str = "") -> list[Setting
 
 
 def _describe(snapshot: Snapshot, setting: Setting) -> _Subject | None:
-    """Returns None if the identity has been deleted."""
+    """Returns None if the identity has been deleted, or if clients cannot store the setting."""
+    if setting.kind == DISABLED_BY.number:  # The status of the key has the same conflict.
+        return None
     if setting.kind == BUCKET_SETTING:
         return _Subject("bucket", setting.owner, setting.name, _bucket_command(setting))
     title = KINDS[setting.kind].name.removeprefix("user-").removeprefix("iam-")

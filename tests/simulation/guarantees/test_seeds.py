@@ -42,3 +42,7 @@ def test_the_same_seed_sends_the_same_requests():
 
 def test_a_user_is_removed_although_its_permissions_are_still_arriving():
     check(run_seed(5109))
+
+
+def test_activating_a_key_again_ends_all_of_its_conflicts():
+    check(run_seed(10056))

@@ -34,7 +34,7 @@ from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import LaneProgress
+from rucket.service.geo.progress.stream_notes import OUTDATED, LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.region_support import (
@@ -269,6 +269,12 @@ KINDS_OF_NOTES = (
         "backfilled",
         _finish_backfill,
         lambda r: restored_region.awaits_backfill(r.index, "eu"),
+    ),
+    Kind(
+        "geo/eu",
+        "outdated",
+        lambda r: r.store("geo/eu", OUTDATED.update(b"")),
+        lambda r: OUTDATED.exists(r.index, "geo/eu"),
     ),
     Kind("geo/eu", "told", _report_sent, lambda r: watermarks.replicated_by_all(r.index, ["eu"])),
     Kind(

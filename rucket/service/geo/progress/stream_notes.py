@@ -74,5 +74,8 @@ TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
 WITHHELD: Final = Note(STREAMS, b"withheld", unsigned(2), None)
 """The other region's cluster version when entities were first withheld from it."""
 
+OUTDATED: Final = Note(STREAMS, b"outdated", RAW, None)
+"""Exists while the other region must be told to catch up before it serves clients."""
+
 BACKFILLED: Final = Note(STREAMS, b"backfilled", RAW, None)
 """Exists in a restored region once the other region's first full sync has ended."""

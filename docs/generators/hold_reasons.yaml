@@ -48,6 +48,10 @@ not-joined:
   cause: This region has not joined the other regions.
   scope: All buckets
   action: Run `rucket geo join`.
+catching-up:
+  cause: This region is new or has old state, and [has not caught up](../guides/regions.md#catching-up).
+  scope: All requests of clients
+  action: Follow the advice of `rucket geo status`.
 region-unavailable:
   cause: Another region is unreachable, refuses changes or has not joined.
   scope: All buckets, or that region's stream

@@ -29,8 +29,10 @@ from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model import layout
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.recovery.report import Area, VerifyReport
-from rucket.runtime.system import SystemRandom
+from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.delivery.notification_streams import skip_pending_notifications
+from rucket.state.regions.restore_notes import stored_region_name
+from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
@@ -147,6 +149,8 @@ def _restore(
         with index.transaction() as transaction:
             delete_stream(EVENTS, transaction)  # the log records for pending events are gone
             skip_pending_notifications(transaction)
+            if stored_region_name(transaction):
+                CLOSURE.store(transaction, Closure(Reason.RESTORED.value, SystemClock().wall_ms()))
         index.sync()
         with index.snapshot() as snapshot:
             write_checkpoint(disk, directory.checkpoints, snapshot)

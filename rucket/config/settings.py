@@ -265,6 +265,8 @@ class ServerSettings(Section):
             if the upload has already ended, as MinIO does.
         minio_tagging_status: respond to ``PutBucketTagging`` with 200 instead of 204, which
             MinIO's JavaScript SDK requires.
+        serves_clients: set this to false while you restore a backup. The server is then not ready,
+            and answers all requests with 503, except administration with the root key.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
@@ -303,6 +305,7 @@ class ServerSettings(Section):
     require_lock_checksums: bool = True
     idempotent_aborts: bool = False
     minio_tagging_status: bool = False
+    serves_clients: bool = True
     tls_cert: Path | None = None
     tls_key: Path | None = None
 

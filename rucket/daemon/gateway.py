@@ -38,6 +38,7 @@ from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_demand import CpuDemand
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
+from rucket.service.geo.requests.coordination import start_gate
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.notifications.live_events import LiveEvents
 from rucket.store.blobs.deferred_sync import run_sync_timer
@@ -77,6 +78,7 @@ async def main(
         return
     parts = build_gateway(settings, row_versions, SIBLINGS.machine)
     parts.commits.start()
+    start_gate(parts.context)
     recorder = RequestRecorder(
         parts.context.clock,
         log_requests=settings.logging.log_requests,

@@ -73,7 +73,7 @@ async def share_port(
 async def _check(context: GatewayContext, health: HealthChecks, previous: Service) -> Service:
     # The loss of the quorum counts as activity, but another program fills a disk unnoticed.
     is_known = previous is not Service.NOTHING and context.tasks.is_dormant()
-    if not (is_known or await health.is_ready()):
+    if not (is_known or await health.is_node_ready()):
         return Service.NOTHING
     has_space = context.has_free_space
     is_full = has_space is not None and not await context.tasks.run_blocking(has_space)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.state.keys.master_keys import keys_only_on_peers
 
@@ -85,6 +86,10 @@ class HealthChecks:
 
     async def is_ready(self) -> bool:
         """Returns whether a load balancer should send requests to this node."""
+        return await self.is_node_ready() and self._serves_clients()
+
+    async def is_node_ready(self) -> bool:
+        """Like `is_ready`, but also true while the node's region is catching up."""
         if self._quorum is not None and not await self._quorum.has_quorum():
             return False
         if self._capacity is not None and not self._capacity.is_healthy():
@@ -99,7 +104,12 @@ class HealthChecks:
 
     async def can_read(self) -> bool:
         """Returns whether this node can serve consistent reads."""
-        return self._is_configured() and await self._barrier.passes() and await self._can_look_up()
+        return (
+            self._is_configured()
+            and await self._barrier.passes()
+            and await self._can_look_up()
+            and self._serves_clients()
+        )
 
     async def can_write(self) -> bool:
         """Returns whether the metadata and the data of a write would both reach a quorum."""
@@ -109,6 +119,7 @@ class HealthChecks:
             and await self._barrier.passes()
             and await self._can_look_up()
             and await self._storage.passes()
+            and self._serves_clients()
         )
 
     async def can_stop(self) -> bool:
@@ -116,6 +127,12 @@ class HealthChecks:
         if self._context.cluster is None:
             return False
         return await self._survey.passes(_MAINTENANCE_TIMEOUT_S)
+
+    def _serves_clients(self) -> bool:
+        try:
+            return not gate_of(self._context).is_closed()
+        except OperatingError:
+            return False
 
     def _is_configured(self) -> bool:
         """Returns whether the node has applied its declarations and has the needed master keys."""

@@ -23,6 +23,8 @@ from urllib.parse import unquote
 
 from rucket.model.errors import (
     InternalError,
+    InvalidAccessKeyId,
+    InvalidToken,
     MethodNotAllowed,
     OperatingError,
     S3Error,
@@ -38,6 +40,7 @@ from rucket.ports.asgi import (
     ClientGoneError,
     Fallback,
 )
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.service.geo.requests.setting_changes import one_change
 from rucket.service.health_checks import HealthChecks
@@ -122,6 +125,7 @@ _DISCARDED_WHEN_SHEDDING_BYTES_MAX = 1024 * 1024
 _RETRY_AFTER_S = "1"
 _RETRY_AFTER_STATUS = 503
 _SERVICE_KEYS_PATH = b"/_admin/v1/service-keys"
+_ADMIN_PATHS_WITHOUT_QUORUM = PATHS_WITHOUT_QUORUM | {admin.CLUSTER_STATUS_PATH}
 _ADMIN_OPERATION = "Admin"
 _OPERATIONS_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IAM_OPERATIONS})
 _EXPECTED_OWNER = "x-amz-expected-bucket-owner"
@@ -187,6 +191,7 @@ class S3Application:
             context.settings.notification_targets or context.settings.records_requesters
         )
         self._health = HealthChecks(context)
+        self._gate = gate_of(context)
         self._provisional_reads = provisional_reads(context)
 
     def immediate_reads(
@@ -260,6 +265,9 @@ class S3Application:
         """Awaits `work` and converts any exception to an error response."""
         try:
             return await work
+        except (InvalidAccessKeyId, InvalidToken) as error:
+            # A region that is catching up may not have received the credentials yet.
+            return self._error_response(exchange, self._gate.refusal() or error)
         except S3Error as error:
             return self._error_response(exchange, error)
         except Exception as error:  # noqa: BLE001 - top-level handler, which must send a response
@@ -301,6 +309,8 @@ class S3Application:
             exchange.ticket = self._queue.try_enter(exchange.started_s)
         if exchange.ticket is None:
             await self._admit_under_contention(exchange)
+        if self._gate.is_asking:
+            await self._gate.await_peers()
         if not exchange.is_for_website:
             exchange.is_for_control = s3_control.is_s3_control(exchange.raw_path, exchange.headers)
         if exchange.is_for_control:
@@ -375,6 +385,7 @@ class S3Application:
         """Serves a page of a bucket's website."""
         exchange.operation = WEBSITE_OPERATION
         exchange.bucket = target.bucket
+        self._gate.require_open()
         context = self._context
         request = self._request(
             exchange, target, NO_PARAMETERS, exchange.headers, ANONYMOUS, NO_BODY
@@ -437,6 +448,7 @@ class S3Application:
             # A client that is configured for another region needs this header to redirect itself,
             # especially after a failed HEAD, which has no body.
             exchange.bucket_region = self._region
+        self._gate.require_open()
         context, method = self._context, exchange.method
         headers: Mapping[str, str] = exchange.headers
         query = parse_query(exchange.raw_query) if exchange.raw_query else NO_PARAMETERS
@@ -614,6 +626,11 @@ class S3Application:
         def authorize() -> SigningContext | None:
             authenticated = authenticate(self._context, signed, exchange.received_ms)
             exchange.access_key_id = authenticated.access_key_id
+            self._gate.admit_administrator(
+                authenticated.requester,
+                authenticated.access_key_id,
+                needs_quorum=exchange.raw_path not in _ADMIN_PATHS_WITHOUT_QUORUM,
+            )
             request = self._request(
                 exchange, target, NO_PARAMETERS, headers, authenticated.requester, NO_BODY
             )
@@ -655,6 +672,9 @@ class S3Application:
         )
         exchange.access_key_id = authenticated.access_key_id
         requester = authenticated.requester
+        self._gate.admit_administrator(
+            requester, exchange.access_key_id, needs_quorum=not _is_sts_without_quorum(exchange)
+        )
         request = self._request(exchange, target, NO_PARAMETERS, headers, requester, NO_BODY)
         async with one_change():
             return await iam.handle(request, self._context, form, authenticated.access_key_id)

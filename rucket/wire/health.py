@@ -31,7 +31,9 @@ async def health_response(
     if route == b"live":
         return S3Response()
     if route == b"ready":
-        return S3Response(status=_OK if await checks.is_ready() else _UNAVAILABLE)
+        is_for_node = parse_query(raw_query).get("scope") == "node"
+        is_ready = await (checks.is_node_ready() if is_for_node else checks.is_ready())
+        return S3Response(status=_OK if is_ready else _UNAVAILABLE)
     if route not in (b"cluster", b"cluster/read"):
         return S3Response(status=_NOT_FOUND)
     if not await (checks.can_write() if route == b"cluster" else checks.can_read()):

@@ -34,7 +34,7 @@ from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import OUTDATED, LaneProgress
+from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.region_support import (
@@ -49,7 +49,7 @@ from rucket.state.commands import Audited, NoteStream
 from rucket.state.delivery import audit_outbox, notification_streams
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants import pending_grants
-from rucket.state.regions import restore_notes, returned_versions
+from rucket.state.regions import restore_notes, returned_versions, serving
 from rucket.state.regions.removals import (
     LAST_REMOVAL,
     LATEST_REMOVAL,
@@ -57,7 +57,7 @@ from rucket.state.regions.removals import (
     last_removal_hlc,
 )
 from rucket.state.rows import BUCKET, JOINED_REGION_NAME, ordered, prefix_end
-from rucket.state.rules.stream_rules import update_stream
+from rucket.state.rules.stream_rules import highest_received_hlc, update_stream
 from tests.golden.values import HLC, ID
 from tests.unit.fakes import SETTINGS, FakeClock, FakeIndex, FakeRandom, Node
 
@@ -260,6 +260,23 @@ def _loss_kind(stream):
     )
 
 
+def _plain_kind(note, value, stream=""):
+    stream = stream or note.stream
+    return Kind(
+        stream,
+        note.prefix.decode(),
+        lambda r: r.store(stream, note.update(value)),
+        lambda r: note.read(r.index, stream),
+    )
+
+
+def _move_back(region):
+    region.index.put(Table.META, CLUSTER_VERSION, (9).to_bytes(2))
+    for hlc in (HLC, HLC - 1):
+        command = NoteStream(b"", "heard/eu", StreamPosition(7, hlc))
+        update_stream(command, HLC, region.index)
+
+
 KINDS_OF_NOTES = (
     Kind("geo/eu", "state", lambda r: StreamStatus(r.ports).commit(), _stream_status),
     Kind("geo/eu", "filling", _start_sync, _stream_status),
@@ -273,9 +290,15 @@ KINDS_OF_NOTES = (
     Kind(
         "geo/eu",
         "outdated",
-        lambda r: r.store("geo/eu", OUTDATED.update(b"")),
-        lambda r: OUTDATED.exists(r.index, "geo/eu"),
+        lambda r: r.store("geo/eu", OUTDATED.update(HLC)),
+        lambda r: OUTDATED.read(r.index, "geo/eu"),
     ),
+    _plain_kind(CONFIRMED, HLC, "geo/eu"),
+    Kind("heard/eu", "highest", _move_back, lambda r: highest_received_hlc(r.index, "eu")),
+    _plain_kind(serving.CLOSURE, serving.Closure("rolled-back", 1234, HLC)),
+    _plain_kind(serving.OPENING, serving.Opening("new", 1234, HLC, is_override=True)),
+    _plain_kind(serving.FIRST_DEPLOYMENT, b""),
+    _plain_kind(serving.WAITS["eu"], "region eu has not joined yet"),
     Kind("geo/eu", "told", _report_sent, lambda r: watermarks.replicated_by_all(r.index, ["eu"])),
     Kind(
         "geo/eu",

@@ -487,6 +487,7 @@ class World:
         lease = WatermarkFile(self._disk(process), self.directory(process).watermarks, name)
         await publish_watermark(gateway, lease)
         gateway.tasks.spawn_essential(publish_watermark_periodically(gateway, lease), "read-floor")
+        self._start_gate(gateway)
         running = RunningGateway(process, self.settings.make_app(gateway, self._observer))
         self._running_gateways[process.name] = running
 
@@ -495,6 +496,9 @@ class World:
 
         process.at_end(forget)
         next(role for role in self.gateways if role.process is process).is_ready()
+
+    def _start_gate(self, gateway: GatewayContext) -> None:
+        """By default, a region serves at once, as it does after an operator's override."""
 
     # --- jobs
 

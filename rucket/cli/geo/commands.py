@@ -27,6 +27,7 @@ from rucket.cli.geo.comparison import (
     verify,
 )
 from rucket.cli.geo.erasure import ERASE_EPILOG, erase
+from rucket.cli.geo.serving import SERVE_EPILOG, print_waits, serve, serving_fields
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import ConfirmedOption
 
@@ -79,6 +80,7 @@ def status(common: CommonOptions) -> None:
     fields = {
         "region": region,
         "joined": joined,
+        **serving_fields(response.get("serving")),
         "guarantees": _guarantees(response),
         "conflicts": str(response["conflict_count"] or ""),
         "hidden data": _hidden_data(response),
@@ -86,6 +88,7 @@ def status(common: CommonOptions) -> None:
         "pending grants": str(response.get("pending_grants") or ""),
     }
     print_fields(fields)
+    print_waits(response.get("serving"))
     if response["regions"]:
         typer.echo()
         columns: dict[str, Column] = {
@@ -139,6 +142,7 @@ def _last_comparison(peer: dict[str, Any]) -> str:
 
 app.command(epilog=VERIFY_EPILOG)(verify)
 app.command(epilog=RESOLVE_EPILOG)(resolve)
+app.command(epilog=SERVE_EPILOG)(serve)
 
 
 @app.command(epilog=_JOIN_EPILOG)

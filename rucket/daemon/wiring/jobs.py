@@ -16,7 +16,7 @@ from rucket.daemon.wiring.bucket_replication import build_replication
 from rucket.daemon.wiring.checkpoints import build_checkpoints, hold_checkpoint_space
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
-from rucket.daemon.wiring.regions import build_old_state_guard, build_streams
+from rucket.daemon.wiring.regions import build_old_state_guard, build_opening_jobs, build_streams
 from rucket.daemon.wiring.storage_jobs import (
     build_backup_job,
     build_compactions,
@@ -192,7 +192,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         from rucket.daemon.wiring.refetch import build_refetch
 
         refetch_jobs, loss_watch = build_refetch(settings, ports, throttle)
-        jobs += refetch_jobs
+        jobs += [*refetch_jobs, *build_opening_jobs(ports)]
         monitors += [("loss-watch", loss_watch.run), ("old-state", guard.watch)]
     return NodeJobs(jobs, monitors, streams, freshness)
 

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.comparison_pass import ComparisonPorts
     from rucket.jobs.regions.replication import RegionStream, StreamPorts
     from rucket.jobs.regions.restrictions.lane import RestrictionLane
+    from rucket.jobs.runner import Job
     from rucket.net.http.server import HttpServer
     from rucket.net.regions.region_client import RegionClient
     from rucket.observe.metrics.replication_metrics import RegionMetrics
@@ -201,6 +202,18 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         )
         streams.append(StreamParts(name, stream, backlog, comparison, lane))
     return streams
+
+
+def build_opening_jobs(job_ports: JobPorts) -> list[Job]:
+    """Builds the jobs that end this region's catch-up."""
+    from rucket.jobs.regions.opening import RegionOpening
+
+    resources = job_ports.resources
+    regions = {
+        name: (client, resources.create_tasks(1, is_awaited=False))
+        for name, client in resources.connect_regions().items()
+    }
+    return RegionOpening(job_ports.context, regions).jobs()
 
 
 def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:

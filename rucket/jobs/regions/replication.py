@@ -50,12 +50,15 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import Batch
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
+from rucket.service.geo.membership.closing import check_report, is_reused, report_in
 from rucket.service.geo.membership.joining import join_if_new
 from rucket.service.geo.moves.move_order import MoveOrder
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.relayed_removals import relayed_removals
 from rucket.service.geo.progress.stream_notes import (
+    CONFIRMED,
     FULL_SYNC,
+    OUTDATED,
     STATE,
 )
 from rucket.state.changes import (
@@ -75,6 +78,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
     from rucket.state.changes import Change
+    from rucket.state.commands import StreamNote
 
 __all__ = ["RegionStream", "StreamPorts"]
 
@@ -272,6 +276,11 @@ class RegionStream:
     async def _begin(self) -> None:
         connection = self._connection
         handshake = await self._handshakes.perform()
+        await check_report(
+            self._ports.gateway,
+            report_in(handshake, self._ports.gateway.settings.region),
+            partial(self._tasks.run_blocking, is_reused, self._ports.log),
+        )
         position, full_sync = await self._tasks.run_blocking(self._load)
         heard, new_sync = handshake.heard, None
         if heard is None:  # The region is new or has lost its data.
@@ -356,9 +365,7 @@ class RegionStream:
             return
         if self._handshakes.age_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
-        region = self._ports.gateway.settings.region
-        batch = Batch(region, (), (), told=position, told_after=connection.heard)
-        await self._tasks.run_blocking(self._ports.other.send_changes, batch)
+        confirmations = await self._tell(position)
         if has_recovered:
             self._status.recover()
             self._update_state()
@@ -366,9 +373,26 @@ class RegionStream:
         if connection.stored is not None and position != connection.stored.position:
             self._local_failure_count = 0
         note = FULL_SYNC.deletion() if full_sync is None else FULL_SYNC.update(full_sync)
-        await self._status.commit(position, note)
+        await self._status.commit(position, note, *confirmations)
         connection.stored, connection.stored_at_s, connection.heard = recorded, now_s, position
         connection.has_moved = position != connection.position
+
+    async def _tell(self, position: StreamPosition) -> list[StreamNote]:
+        """Stores a position in the other region, and returns the notes that record this."""
+        context = self._ports.gateway
+        with context.index.snapshot() as snapshot:
+            batch = Batch(
+                context.settings.region,
+                (),
+                (),
+                told=position,
+                told_after=self._connection.heard,
+                confirmed_hlc=CONFIRMED.read(snapshot, self.name),
+                outdated_hlc=OUTDATED.read(snapshot, self.name),
+            )
+        await self._tasks.run_blocking(self._ports.other.send_changes, batch)
+        deletions = [OUTDATED.deletion()] if batch.outdated_hlc else []
+        return [CONFIRMED.update(position.hlc), *deletions]
 
     def _has_recovered(self, delivered: StreamPosition) -> bool:
         """Returns whether the stream has failed, and the changes that failed have made progress."""

@@ -36,6 +36,7 @@ class HoldReason(enum.StrEnum):
     IMPORT_UNFINISHED = "import-unfinished"
     REGIONS_UNCONFIGURED = "regions-unconfigured"
     NOT_JOINED = "not-joined"
+    CATCHING_UP = "catching-up"
     REGION_UNAVAILABLE = "region-unavailable"
     REGION_BEHIND = "region-behind"
     REGIONS_UNCOMPARED = "regions-uncompared"
@@ -66,6 +67,7 @@ _COMMANDS: Final = {
     HoldReason.IMPORT_UNFINISHED: "rucket import status",
     HoldReason.REGIONS_UNCONFIGURED: "rucket geo join",
     HoldReason.NOT_JOINED: "rucket geo join",
+    HoldReason.CATCHING_UP: "rucket geo status",
     HoldReason.REGION_UNAVAILABLE: "rucket geo status",
     HoldReason.REGION_BEHIND: "rucket geo status",
     HoldReason.REGIONS_UNCOMPARED: "rucket geo verify",

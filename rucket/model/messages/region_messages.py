@@ -106,6 +106,12 @@ class RegionHandshake(Record, frozen=True):
         position_hlc: the timestamp of this region's stream position for the requester. Unlike
             `told`, it is not lowered by pending versions. This is 0 if the release omits it.
         root_key_checksum: identifies the region's root key. Empty if the release omits it.
+        confirmed_hlc: the timestamp of the last position that the requester has confirmed. Unlike
+            `position_hlc`, it stays until the requester has been told about it.
+        outdated_hlc: when this region removed the requester or declared it away, or 0.
+        is_catching_up: whether this region serves no clients yet.
+        catch_up_reason, caught_up_ms: the reason for this region's current or last catch-up, and
+            the end of the last one.
     """
 
     protocol_version: int
@@ -120,6 +126,11 @@ class RegionHandshake(Record, frozen=True):
     claimed: StreamPosition | None = None
     position_hlc: Hlc = 0
     root_key_checksum: bytes = b""
+    confirmed_hlc: Hlc = 0
+    outdated_hlc: Hlc = 0
+    is_catching_up: bool = False
+    catch_up_reason: str = ""
+    caught_up_ms: int = 0
 
 
 class SentKey(Record, frozen=True):
@@ -254,6 +265,7 @@ class Batch(Record, frozen=True):
             name is empty. Such a batch has no changes.
         is_unordered: set if the batch may overtake the deletions of objects. The receiver then does
             not take the deletion of a bucket from it, because the bucket would reappear.
+        confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set only together with `told`.
     """
 
     region: str
@@ -267,6 +279,8 @@ class Batch(Record, frozen=True):
     is_early: bool = False
     removals_in: str | None = None
     is_unordered: bool = False
+    confirmed_hlc: Hlc = 0
+    outdated_hlc: Hlc = 0
 
 
 @enum.unique

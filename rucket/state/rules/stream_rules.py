@@ -11,12 +11,13 @@ A stream has a log position and any number of key-value pairs, which are called 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import ADVANCING_STREAMS_VERSION
+from rucket.model.feature_versions import ADVANCING_STREAMS_VERSION, GUARANTEES_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import EndStream, NoteStream
+from rucket.state.notes import Note, unsigned
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import STREAM_POSITION, decode_ordered, ordered, prefix_end
 
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
 REMOTE_LOG_PREFIX = "heard/"
 """The name prefix of streams whose positions refer to another region's log."""
 
+_HIGHEST: Final = Note(REMOTE_LOG_PREFIX + "*", b"highest", unsigned(8), 0)
+"""The newest timestamp from which the position in another region's log has moved back."""
+
 _STREAMS_MAX = 10_000
 
 
@@ -38,6 +42,7 @@ def update_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Ou
     """
     name = ordered(command.name)
     if command.position is not None and not _is_outdated(command, transaction):
+        _record_highest(command.name, command.position, transaction)
         transaction.put(Table.STREAMS, name, STREAM_POSITION.encode(command.position))
     for note in command.notes:
         if note.value is None:
@@ -45,6 +50,21 @@ def update_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Ou
         elif note.key:
             transaction.put(Table.STREAMS, name + note.key, note.value)
     return Committed(hlc)
+
+
+def _record_highest(name: str, position: StreamPosition, transaction: Transaction) -> None:
+    """A late report moves a position back, which must not look like a loss of data."""
+    if name.startswith(REMOTE_LOG_PREFIX) and cluster_version(transaction) >= GUARANTEES_VERSION:
+        stored = stream_position(transaction, name)
+        if stored is not None and stored.hlc > max(position.hlc, _HIGHEST.read(transaction, name)):
+            _HIGHEST.store(transaction, stored.hlc, name)
+
+
+def highest_received_hlc(snapshot: Snapshot, region: str) -> int:
+    """Returns the timestamp of the newest position in a peer's log that was ever stored here."""
+    name = REMOTE_LOG_PREFIX + region
+    position = stream_position(snapshot, name)
+    return max(0 if position is None else position.hlc, _HIGHEST.read(snapshot, name))
 
 
 def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:

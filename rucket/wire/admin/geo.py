@@ -8,7 +8,7 @@ import msgspec
 
 from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
-from rucket.service.geo.membership import joining
+from rucket.service.geo.membership import joining, serving_status
 from rucket.service.geo.progress import status
 from rucket.service.geo.requests import bucket_placement, conflict_erasure
 from rucket.wire.admin.documents import decode_document, json_response
@@ -60,6 +60,12 @@ async def _resolve(context: GatewayContext, request: Request) -> Response:
 async def _join(context: GatewayContext, request: Request) -> Response:
     payload = decode_document(await request.body() or b"{}", _Join)
     return json_response(await joining.join(context, is_planned=payload.dry_run))
+
+
+@routes.add("POST /_geo/serve", "admin:ServeRegion")
+async def _serve(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body() or b"{}", serving_status.ServeRequest)
+    return json_response(await serving_status.serve_now(context, payload))
 
 
 @routes.add("GET /_geo/conflicts", "admin:ListConflicts")

@@ -52,8 +52,9 @@ from rucket.ports.asgi import (
 )
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.geo.comparison.responder import respond_to_comparison
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.permissions.grant_order import claimed_position
-from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
 from rucket.service.geo.receiving.admission import admit_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
@@ -63,6 +64,7 @@ from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
+from rucket.state.regions.serving import CLOSURE, OPENING
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 from rucket.wire.s3.malformed_requests import render_malformed_request
@@ -131,15 +133,19 @@ class Route(NamedTuple):
 
 
 async def _handshake(request: AdmittedRequest) -> RegionHandshake:
-    context = request.context
+    context, stream = request.context, STREAM_PREFIX + request.sender
     with context.index.snapshot() as snapshot:
         joined = joined_region_name(snapshot)
         received = received_position(snapshot, request.sender)
-        sent = stream_position(snapshot, STREAM_PREFIX + request.sender)
+        sent = stream_position(snapshot, stream)
         reported = replicated_from_region(snapshot, context.settings.other_regions)
         replicated = replication_watermarks(snapshot)
         version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
         claimed = claimed_position(snapshot, request.sender)
+        confirmed_hlc = CONFIRMED.read(snapshot, stream)
+        outdated_hlc = OUTDATED.read(snapshot, stream)
+        closure, opening = CLOSURE.read(snapshot), OPENING.read(snapshot)
+    catch_up = closure or opening
     return RegionHandshake(
         PROTOCOL_VERSION,
         context.settings.region,
@@ -153,6 +159,11 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         claimed,
         0 if sent is None else sent.hlc,
         root_key_checksum(context.settings, context.settings.region_checksum_key),
+        confirmed_hlc=confirmed_hlc,
+        outdated_hlc=outdated_hlc,
+        is_catching_up=closure is not None,
+        catch_up_reason="" if catch_up is None else catch_up.reason,
+        caught_up_ms=0 if opening is None else opening.opened_ms,
     )
 
 
@@ -183,7 +194,13 @@ async def _read_keys(request: AdmittedRequest) -> Record:
 
 
 async def _commit_write(request: AdmittedRequest) -> Record:
-    decisions = _coordinator(request).decisions
+    decisions, gate = _coordinator(request).decisions, gate_of(request.context)
+    await gate.await_peers()
+    if gate.is_closed():
+        raise RegionRejectedError(
+            f"region {request.context.settings.region} decides no conditional writes until it has "
+            "caught up. Run `rucket geo status` in that region"
+        )
     return await decisions.respond(decode_message(request.body, ConditionalWrite))
 
 

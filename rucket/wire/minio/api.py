@@ -24,6 +24,7 @@ from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
 from rucket.service.authorization.admin_actions import is_in_root_account, require_network
 from rucket.service.authorization.decision import Decision, Reason
 from rucket.service.context import signing_regions
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.minio import payload_encryption
 from rucket.service.minio.key_derivation_queue import KeyDerivationQueue
@@ -143,6 +144,7 @@ class MinioApi:
 
     def _authenticate(self, exchange: Exchange, route: Route) -> Signer:
         signer = authenticate(self._context, exchange)
+        gate_of(self._context).admit_administrator(signer.requester, exchange.access_key_id)
         if route.is_for_any_account or is_in_root_account(self._context.settings, signer.requester):
             return signer
         if exchange.trail is not None:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, cast
 import msgspec
 
 from rucket.ports.asgi import Fallback
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.requests.placement import is_read_here_first
 from rucket.state.rows import find_bucket
 from rucket.wire.s3.protocol.body import NO_BODY
@@ -108,6 +109,7 @@ class IsolatedReads:
     def __init__(self, context: ServiceContext, index: RecordingReader) -> None:
         self._index = index
         self._region = context.settings.region
+        self._gate = gate_of(context)
         self._has_peer_regions = bool(context.peer_regions)
         self._context = cast("ServiceContext", _IsolatedContext(context, index))
         self._read: PlainRead | None = None
@@ -142,6 +144,8 @@ class IsolatedReads:
             read_condition=self._read_condition,
         )
         index.begin()
+        if self._gate.is_closed(index):  # The recorded row ends all cached responses at a closure.
+            raise NotIsolatedError(Fallback.REGION)
         if self._has_peer_regions:
             bucket = index.read(lambda snapshot: find_bucket(snapshot, request.bucket or ""))
             if bucket is not None and not is_read_here_first(self._context.settings, bucket):

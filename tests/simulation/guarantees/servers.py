@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
+from rucket.service.geo.requests import coordination
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.node import Node
@@ -74,6 +75,9 @@ class _RegionServer(RegionMixin):
                 context, self.whole_index(process), process, self._region.links
             )
         return context
+
+    def _start_gate(self, gateway):
+        coordination.start_gate(gateway)  # The server of 0.6.0 has no gate, and never calls this.
 
     def _make_gateway(self, process, devices=None):
         index = self.whole_index(process)
@@ -145,7 +149,11 @@ class Region:
             for node in self._nodes
         )
 
+    def gateways(self):
+        """Returns the running gateways."""
+        return [each for node in self._nodes for each in node.running_gateways()]
+
     def pick_gateway(self):
         """Returns a running gateway, or None."""
-        running = [each for node in self._nodes for each in node.running_gateways()]
+        running = self.gateways()
         return self._random.choice(running) if running else None

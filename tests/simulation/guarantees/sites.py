@@ -20,6 +20,7 @@ from tests.simulator.process import Process, SimulatedClock, SimulatedTasks
 _NAMES = ("ap", "eu", "us")
 _REQUEST_TIMEOUT_S = 60.0
 _POLL_S = 0.1
+_PROBE = HttpRequest("GET", b"/", b"", {"host": HOST}, b"")
 
 
 class Layout(NamedTuple):
@@ -70,6 +71,10 @@ class SimulatedSites:
         """Waits for the first start of all regions."""
         while not all(it.is_ready(self.process) for it in self._links.regions.values()):
             await self.sleep(_POLL_S)
+        for region in self._links.regions.values():
+            for gateway in region.gateways():
+                while (await exchange(gateway, _PROBE)).status == 503:
+                    await self.sleep(_POLL_S)
 
     def now_s(self):
         return self._scheduler.now_s

@@ -10,6 +10,7 @@ from tests.simulation.product.model import Model
 from tests.simulation.product.overlaps import Activity
 from tests.simulation.product.plan import REGION_NAMES
 from tests.simulation.product.region import Region
+from tests.simulation.product.serving import PATIENCE_S
 from tests.simulation.product.workload import Workload
 from tests.simulator.errors import SimulationError
 from tests.simulator.process import Process, SimulatedTasks
@@ -35,6 +36,7 @@ class Deployment:
         unmapped_copies: see `counting_unmapped_copies`.
         keeper: a region that is never destroyed and never loses a blob.
         has_old_state: whether a region has returned from a snapshot or a backup.
+        patience_s: how long the operator lets a region catch up before an override.
         actions: the procedures and faults that have started, each with the name of its region.
     """
 
@@ -55,6 +57,7 @@ class Deployment:
         self.ways = Links(self.scheduler)
         self.workload = Workload(self)
         self.has_old_state = False
+        self.patience_s = PATIENCE_S
         self.actions = []
         self.regions = {}
         names = REGION_NAMES[: len(plan.node_counts)]

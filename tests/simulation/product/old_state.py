@@ -155,7 +155,8 @@ async def _return_with(take, deployment, region):
     if source.random() < 0.6:
         await until_purged(deployment, region)
     returned = await replace_region(deployment, region, old_state)
-    # Clients use the region before it has caught up.
+    if source.random() < 0.5:  # Clients use the region before it has caught up.
+        deployment.patience_s = 0.0
     partitions = [faults.partition(deployment, returned)] if source.random() < 0.5 else []
     await deployment.gather([*partitions, *workload.clients(2.0, returned)])
 

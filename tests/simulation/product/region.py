@@ -14,6 +14,8 @@ from rucket.model.errors import MessageRejectedError
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
+from rucket.state.regions.serving import CLOSURE
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 from tests.simulation.geo.region_world import serve_both
 from tests.simulation.outside import Outside
@@ -22,6 +24,7 @@ from tests.simulation.product.disks import COLD_DEVICE, stored_blobs
 from tests.simulation.product.model import DAY_S
 from tests.simulation.product.plan import LOCK_BUCKETS, PLAIN, Feature
 from tests.simulation.product.servers import DatabaseRegionCluster, RegionCluster, SingleServer
+from tests.simulation.product.serving import watch_gate
 from tests.simulation.s3_client import S3Client, UnexpectedAnswerError
 from tests.simulation.world import CREDENTIALS, DEVICES
 from tests.simulation.world_settings import WorldSettings
@@ -84,6 +87,7 @@ class Region:
         database: the simulated server with the cluster's metadata, or None.
         others: the peer regions in the settings file.
         has_geo: whether that file has a ``[geo]`` section, which outlasts the last peer.
+        is_replacement: whether an earlier region had this name, and has lost its disks.
         keys: every master key that the region has had, starting with the newest.
         client_count: the number of clients that are using the region right now.
         is_closed: whether the operator has directed clients to other regions.
@@ -103,6 +107,7 @@ class Region:
         self.outside.failure_rate = 0.2
         self.outside.bad_keys[f"{PLAIN}/key-0"] = MessageRejectedError
         self.has_geo = bool(others)
+        self.is_replacement = name in deployment.regions
         self.client_count = 0
         self.is_closed = self.is_destroyed = self._is_locked = False
         self.procedures = []
@@ -138,6 +143,9 @@ class Region:
             if not has_data:
                 node.prepare_disk()
             node.start()
+        self.procedures.append(
+            self._deployment.tasks.spawn(watch_gate(self._deployment, self), "gate")
+        )
 
     def _note_job(self, job, result):
         note = self._deployment.activity.note
@@ -198,9 +206,21 @@ class Region:
         return is_current and stream_position(rows, EVENTS) is not None
 
     @property
+    def closure(self):
+        """Why the region must catch up, or None."""
+        rows = self.contents.snapshot
+        return CLOSURE.read(rows) if rows and self.others else None
+
+    @property
+    def has_caught_up(self):
+        """Whether the region has joined its peers, if it has any, and is not closed."""
+        rows = self.contents.snapshot
+        return not self.others or bool(rows and joined_region_name(rows) and not self.closure)
+
+    @property
     def accepts_clients(self):
         """Whether a load balancer would send requests here."""
-        is_open = self.has_started and not self.is_closed
+        is_open = self.has_started and self.has_caught_up and not self.is_closed
         return is_open and any(node.running_gateways() for node in self.nodes)
 
     def unreadable_versions(self, lost_blobs):

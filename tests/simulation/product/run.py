@@ -154,7 +154,7 @@ async def _watch_lag(deployment):
 
 async def _live(deployment, course):
     workload, regions = deployment.workload, list(deployment.regions.values())
-    await deployment.until(lambda: all(it.has_started for it in regions), "the first start")
+    await deployment.until(lambda: all(it.accepts_clients for it in regions), "the first start")
     await workload.create_buckets(regions[0])
     if Feature.GLOBAL_WRITES in deployment.plan.features:
         await workload.enable_global_writes(regions[0])

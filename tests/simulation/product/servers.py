@@ -10,6 +10,7 @@ from rucket.daemon.wiring.checkpoints import metadata_space
 from rucket.database.history import RolledBackError
 from rucket.runtime.guarded_clock import GuardedClock
 from rucket.service.geo.membership.rejoining import DetachedCommits
+from rucket.service.geo.requests.coordination import start_gate
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.checkpoints.retention import BudgetedLogRetention
 from rucket.store.reserve import Reserve
@@ -97,6 +98,9 @@ class _RegionServer(RegionMixin):
         if self.others and any(process is role.process for role in self.gateways):
             return with_coordination(context, self.whole_index(process), process, self.region.ways)
         return context
+
+    def _start_gate(self, gateway):
+        start_gate(gateway)
 
     def _make_gateway(self, process, devices=None):
         index = self.whole_index(process)

@@ -68,6 +68,7 @@ GET /_geo/verify                                               admin:GetRegionCo
 POST /_geo/verify                                              admin:CompareRegions
 POST /_geo/resolve                                             admin:ResolveRegionGaps data
 POST /_geo/join                                                admin:JoinRegions
+POST /_geo/serve                                               admin:ServeRegion
 GET /_geo/conflicts?bucket=data                                admin:ListConflicts data
 POST /_geo/conflicts/erase                                     admin:EraseConflicts data
 POST /_geo/conflicts/restore                                   admin:RestoreConflict data

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes, pair_states
+from rucket.service.geo.membership.closing import closure_deletions
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
 from rucket.state.regions.restore_notes import REJOIN_DEADLINE, REJOIN_STREAM, may_rejoin
+from rucket.state.regions.serving import CLOSURE, STREAM
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -38,3 +40,5 @@ async def record_removal_of_peers(context: ServiceContext) -> None:
         await commit_notes(context, *notes)
     if context.index.read(lambda snapshot: may_rejoin(snapshot, context.clock.wall_ms())):
         await store_notes(context, REJOIN_STREAM, REJOIN_DEADLINE.update(0))
+    if context.index.read(CLOSURE.exists):
+        await store_notes(context, STREAM, *closure_deletions(context))

@@ -13,6 +13,7 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.membership.rejoining import record_empty_start
 from rucket.service.geo.membership.unrecorded_changes import (
     record_bucket_settings,
@@ -22,7 +23,8 @@ from rucket.service.geo.permissions.restored_region import expect_backfills
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.registers import RegisterKind, find_register
-from rucket.state.regions.restore_notes import is_recorded_restore
+from rucket.state.regions.restore_notes import is_recorded_restore, may_rejoin
+from rucket.state.regions.serving import CLOSURE, OPENING, Closure, Reason
 from rucket.state.rows import BUCKET, USER
 from rucket.state.rules.bucket_merging import joined_region_name
 
@@ -54,8 +56,7 @@ async def join_if_new(context: ServiceContext) -> bool:
     with context.index.snapshot() as snapshot:
         if joined_region_name(snapshot):
             return True
-        buckets, users = _preexisting_names(snapshot)
-        if buckets or users:
+        if has_own_data(snapshot):
             return False
     await _join(context)
     await record_empty_start(context)
@@ -81,7 +82,28 @@ async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
     return JoinResult(context.settings.region, buckets, users, is_planned)
 
 
+def has_own_data(snapshot: Snapshot) -> bool:
+    """Returns whether a region that has not joined must wait for an operator."""
+    return any(_preexisting_names(snapshot))
+
+
+def find_closure(snapshot: Snapshot, now_ms: int) -> Closure | None:
+    """Returns why a region with peers must catch up, also before its join has recorded that."""
+    closure = CLOSURE.read(snapshot)
+    if closure is not None or joined_region_name(snapshot) or OPENING.exists(snapshot):
+        return closure
+    if may_rejoin(snapshot, now_ms):
+        return Closure(Reason.RESTORED.value, 0)
+    # An administrator may create users in a closed region, but no buckets.
+    has_data = snapshot.scan(Table.BUCKETS, b"", None, 1) or has_own_data(snapshot)
+    return None if has_data else Closure(Reason.NEW.value, 0)
+
+
 async def _join(context: ServiceContext) -> None:
+    now_ms = context.clock.wall_ms()
+    closure = context.index.read(lambda snapshot: find_closure(snapshot, now_ms))
+    if closure is not None and not closure.closed_ms:
+        await close_region(context, Reason(closure.reason))
     if not context.index.read(is_recorded_restore):
         # An earlier release did not mark every store that it restored from a region's backup.
         await record_bucket_settings(context)

@@ -17,6 +17,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison import notes as comparison_notes
+from rucket.service.geo.membership.closing import outdated_note
 from rucket.service.geo.permissions.restored_region import NO_PROGRESS, awaits_backfill
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
@@ -247,7 +248,10 @@ def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
 
 
 async def forget_removed_regions(context: ServiceContext) -> None:
-    """Marks the grants as lost that wait for a region which `geo.regions` no longer lists."""
+    """Marks the grants as lost that wait for a region which `geo.regions` no longer lists.
+
+    Such a region must catch up if it is added again.
+    """
     settings = context.settings
     if not settings.other_regions and settings.region_rank is None:
         return  # The `[geo]` settings are missing, and replication may resume.
@@ -260,6 +264,7 @@ async def forget_removed_regions(context: ServiceContext) -> None:
     for name, progress in context.index.read(reported_progress).items():
         if name not in settings.other_regions:
             await _record_loss(context, name, progress)
+            await store_notes(context, STREAM_PREFIX + name, outdated_note(context))
             await store_notes(context, PROGRESS.stream, PROGRESS[name].deletion())
 
 

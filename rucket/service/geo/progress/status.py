@@ -14,6 +14,7 @@ from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
+from rucket.service.geo.membership.serving_status import ServingView, view_serving
 from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
@@ -162,6 +163,7 @@ class GeoView(msgspec.Struct, frozen=True):
         hidden_bytes: The size of the counted conflicts that are hidden. None if it is unknown.
         is_conflict_count_exact: False if there are too many conflicts to count. `conflict_count`
             and `hidden_bytes` are then lower bounds.
+        serving: Whether this region serves clients, or what it waits for.
     """
 
     region: str
@@ -173,6 +175,7 @@ class GeoView(msgspec.Struct, frozen=True):
     setting_conflict_count: int = 0
     hidden_bytes: int | None = None
     is_conflict_count_exact: bool = True
+    serving: ServingView | None = None
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
@@ -186,8 +189,11 @@ def _view(context: GatewayContext) -> GeoView:
     )
     assert context.open_log is not None, "every gateway process can open the log"
     index_state = context.offloading_index.read(partial(_poll, context.settings))
+    serving = context.offloading_index.read(
+        partial(view_serving, settings=context.settings, now_ms=context.clock.wall_ms())
+    )
     with closing(context.open_log()) as log:
-        return _describe(context, index_state, log)
+        return msgspec.structs.replace(_describe(context, index_state, log), serving=serving)
 
 
 class _IndexState(NamedTuple):

@@ -74,8 +74,11 @@ TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
 WITHHELD: Final = Note(STREAMS, b"withheld", unsigned(2), None)
 """The other region's cluster version when entities were first withheld from it."""
 
-OUTDATED: Final = Note(STREAMS, b"outdated", RAW, None)
-"""Exists while the other region must be told to catch up before it serves clients."""
+OUTDATED: Final = Note(STREAMS, b"outdated", unsigned(8), 0)
+"""When the other region was removed or declared away, until it has been told to catch up."""
+
+CONFIRMED: Final = Note(STREAMS, b"confirmed", unsigned(8), 0)
+"""The timestamp of the last position that the other region has confirmed."""
 
 BACKFILLED: Final = Note(STREAMS, b"backfilled", RAW, None)
 """Exists in a restored region once the other region's first full sync has ended."""

@@ -43,6 +43,7 @@ from rucket.ports.index import Table, read_ahead
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
+from rucket.service.geo.membership.closing import PeerReport, check_report
 from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
@@ -146,6 +147,8 @@ class IncomingChanges:
     async def _apply_admitted(self, batch: Batch) -> BatchResponse:
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
+            report = PeerReport(batch.region, batch.confirmed_hlc, batch.outdated_hlc)
+            await check_report(self._context, report)
             if batch.told_after is not None:
                 await self._require_position(name, batch.told_after)
             await self._context.commits.commit(NoteStream(self._new_id(), name, batch.told))

@@ -33,6 +33,7 @@ from rucket.model.messages.region_messages import SentVersion
 from rucket.model.records import Content, VersionName
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
+from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.expiry_cancellation import confirm_tags_at_home
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
@@ -67,7 +68,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo, Record
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext, ServiceContext
     from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.service.geo.sending.peers import Peer
 
@@ -262,6 +263,13 @@ class RegionCoordinator(Commits):
 def coordinator_of(context: ServiceContext) -> RegionCoordinator | None:
     """Return a gateway's coordinator, or None if the gateway does not consult other regions."""
     return context.commits if isinstance(context.commits, RegionCoordinator) else None
+
+
+def start_gate(context: GatewayContext) -> None:
+    """Makes a gateway refuse clients while its region must catch up."""
+    coordinator = coordinator_of(context)
+    peers = () if coordinator is None else coordinator.keys.peers.values()
+    gate_of(context).start(peers, context.open_log)
 
 
 def _is_conditional(command: KeyCommand) -> bool:

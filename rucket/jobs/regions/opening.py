@@ -1,0 +1,308 @@
+"""Opens a closed region to clients once it has caught up (`rucket.state.regions.serving`).
+
+::
+
+    each peer:   responds ──> ends its full sync ──> delivers a barrier ──┐
+    all peers:   open <── earlier grants work <── comparison, if needed <─┘
+
+A peer delivers its changes whether or not it serves clients itself, so regions that are all closed
+cannot wait for each other. An absent peer may hold the only current data. The region therefore
+waits for that peer, unless another peer serves clients. It then knows as much as that peer.
+
+A backfill from serving peers completes a new region. In all other cases, only a comparison finds
+the changes that this region has made and lost, and the deleted versions that it still has.
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+import math
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from rucket.jobs.runner import Job, StepResult, no_work
+from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import RECORDED_PURGES_VERSION
+from rucket.model.jobs.holds import Hold, HoldReason
+from rucket.model.messages.region_messages import BARRIER, Batch
+from rucket.ports.jobs import JobName
+from rucket.service.commits import store_notes
+from rucket.service.geo.comparison import notes as comparison
+from rucket.service.geo.membership.closing import open_region
+from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
+from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
+from rucket.state.grants.pending_grants import pending_grants
+from rucket.state.regions.serving import CLOSURE, FIRST_DEPLOYMENT, STREAM, WAITS, Reason
+from rucket.state.rules.bucket_merging import joined_region_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from rucket.model.messages.region_messages import RegionHandshake
+    from rucket.ports.regions import PeerRegion
+    from rucket.ports.tasks import Tasks
+    from rucket.service.context import ServiceContext
+    from rucket.state.regions.serving import Closure
+
+T = TypeVar("T")
+
+_OPEN_POLL_S: Final = 1.0
+_POLL_S_MIN: Final = 0.1
+_POLL_S_MAX: Final = 1.0
+_QUICK_POLLS_S: Final = 20.0
+_CALL_TIMEOUT_S: Final = 10.0
+_BARRIER_INTERVAL_S: Final = 5.0
+_GRANT_WAIT_S_MAX: Final = 10.0
+_OVERRIDE: Final = "`rucket geo serve --yes`"
+
+_logger = logging.getLogger(__name__)
+
+
+class _Stage(enum.Enum):
+    ABSENT = enum.auto()
+    """The peer does not respond, or refuses this region."""
+
+    UNJOINED = enum.auto()
+    SENDING = enum.auto()
+    ARRIVED = enum.auto()
+    """This region has every change that the peer had acknowledged when its full sync ended."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    """What is known about a peer during one closure.
+
+    Attributes:
+        handshake: The peer's last response.
+        absent_since_s: When the peer began to be absent or unjoined.
+    """
+
+    wait: str = ""
+    stage: _Stage = _Stage.SENDING
+    handshake: RegionHandshake | None = None
+    absent_since_s: float = math.inf
+    barrier_hlc: int = 0
+    barrier_sent_s: float = -math.inf
+    may_have_old_state: bool = False
+
+    @property
+    def is_source(self) -> bool:
+        """Whether this region has the changes of this peer, and this peer serves clients."""
+        is_serving = self.handshake is not None and not self.handshake.is_catching_up
+        return self.stage is _Stage.ARRIVED and is_serving
+
+
+class RegionOpening:
+    """Follows the catch-up with all peers.
+
+    Args:
+        regions: Each peer, with threads that only this job uses.
+    """
+
+    def __init__(
+        self, context: ServiceContext, regions: Mapping[str, tuple[PeerRegion, Tasks]]
+    ) -> None:
+        self._context = context
+        self._now_s = context.clock.monotonic_s
+        self._regions = regions
+        self._is_deciding = False
+        self._begin(None)
+
+    def _begin(self, closure: Closure | None) -> None:
+        self._closure = closure
+        self._peers = {name: _Peer() for name in self._regions}
+        self._begun_s, self._caught_up_s = self._now_s(), math.inf
+        self._compared_peers: object = None
+        self._trigger_hlc = 0
+
+    def jobs(self) -> list[Job]:
+        """Returns one job for each peer, so that a silent peer does not delay the others."""
+        return [
+            Job(
+                name=JobName.REGION_REPLICATION,
+                part=f"{name} catch-up",
+                step=partial(self.step, name),
+                leader_only=True,
+                retry_s=_POLL_S_MAX,
+                corruption_retry_s=_POLL_S_MAX,
+                stand_by=partial(self._begin, None),
+                holds=partial(self._holds, name),
+            )
+            for name in self._regions
+        ]
+
+    def _holds(self, name: str) -> list[Hold]:
+        wait = self._peers[name].wait
+        return [Hold(HoldReason.CATCHING_UP, wait)] if wait else []
+
+    async def step(self, name: str) -> StepResult:
+        """Polls one peer, and opens the region if nothing else is missing.
+
+        Raises:
+            OperatingError: The local region cannot be read or written at the moment.
+        """
+        index = self._context.index
+        if (closure := index.read(CLOSURE.read)) != self._closure:
+            self._begin(closure)
+        if not index.read(joined_region_name):
+            is_starting = self._now_s() - self._begun_s < _QUICK_POLLS_S
+            return no_work(_POLL_S_MIN if is_starting else _OPEN_POLL_S)
+        if closure is None:
+            return no_work(_OPEN_POLL_S)
+        peer = self._peers[name]
+        await self._poll(name, peer, closure)
+        if peer is self._peers[name] and not self._is_deciding:
+            self._is_deciding = True
+            try:
+                await self._decide(closure)
+            finally:
+                self._is_deciding = False
+        is_recent = self._now_s() - self._begun_s < _QUICK_POLLS_S
+        return StepResult(_POLL_S_MIN if is_recent else _POLL_S_MAX, is_working=True)
+
+    # --- One peer
+
+    async def _poll(self, name: str, peer: _Peer, closure: Closure) -> None:
+        context, local = self._context, self._context.settings.region
+        region, _ = self._regions[name]
+        # A position that arrives during the handshake could conceal that this region has lost data.
+        received = context.index.read(partial(received_position, region=name))
+        started_s = self._now_s()
+        try:
+            handshake = await self._call(name, region.handshake, local)
+            if handshake.region != name:
+                raise OperatingError(f"its address leads to region {handshake.region}")  # noqa: TRY301 -- like any other failed call
+            is_following = has_reported_progress(received, handshake, local)
+            # A peer that has been rolled back may have lost the barrier.
+            is_due = started_s - peer.barrier_sent_s > _BARRIER_INTERVAL_S
+            if is_following and is_due and peer.stage is not _Stage.ARRIVED:
+                response = await self._call(name, region.send_changes, Batch(local, (), (BARRIER,)))
+                # Earlier releases commit the barrier, but do not report its timestamp.
+                barrier_hlc = response.barrier_hlc or handshake.told[local] + 1
+                peer.barrier_hlc, peer.barrier_sent_s = peer.barrier_hlc or barrier_hlc, started_s
+        except (OperatingError, TimeoutError) as error:
+            wait = (
+                f"region {name} is unavailable ({str(error) or 'timed out'}), and may have data "
+                f"that this region lacks. Start that region. If it has no data or is lost, run "
+                f"{_OVERRIDE}"
+            )
+            self._mark_absent(peer, _Stage.ABSENT, wait, started_s)
+            return
+        if not handshake.joined_as:
+            wait = f"region {name} has not joined yet. If it has data, run `rucket geo join` there"
+            self._mark_absent(peer, _Stage.UNJOINED, wait, started_s)
+            return
+        peer.handshake, peer.absent_since_s = handshake, math.inf
+        was_closed = handshake.is_catching_up or handshake.caught_up_ms > closure.closed_ms
+        peer.may_have_old_state |= was_closed and handshake.catch_up_reason != Reason.NEW
+        if peer.stage is _Stage.ARRIVED:
+            return
+        if is_following and 0 < peer.barrier_hlc <= handshake.told[local]:
+            peer.stage, peer.wait = _Stage.ARRIVED, ""
+            return
+        missing = "latest changes" if is_following else "full sync"
+        peer.stage = _Stage.SENDING
+        peer.wait = (
+            f"region {name} has not finished sending its {missing}. Run `rucket geo status` there"
+        )
+
+    def _mark_absent(self, peer: _Peer, stage: _Stage, wait: str, since_s: float) -> None:
+        peer.absent_since_s = min(peer.absent_since_s, since_s)
+        if peer.stage is not _Stage.ARRIVED:
+            peer.stage, peer.wait = stage, wait
+
+    async def _call(self, name: str, method: Callable[[Any], T], argument: object) -> T:
+        _, tasks = self._regions[name]
+        return await tasks.within(_CALL_TIMEOUT_S, tasks.run_blocking(method, argument))
+
+    # --- All peers
+
+    async def _decide(self, closure: Closure) -> None:
+        context, peers = self._context, self._peers
+        missing = [each for each in peers.values() if each.stage is not _Stage.ARRIVED]
+        is_first = closure.reason == Reason.NEW and context.index.read(FIRST_DEPLOYMENT.exists)
+        is_assumed = is_first and all(each.stage is _Stage.ABSENT for each in missing)
+        has_source = any(each.is_source for each in peers.values())
+        are_gone = all(self._now_s() - each.absent_since_s > RESPONSE_TIMEOUT_S for each in missing)
+        is_complete = not missing or is_assumed or (has_source and are_gone)
+        has_gaps = bool(missing) and not is_assumed
+        if not (is_complete and await self._is_compared(closure, has_gaps=has_gaps)):
+            self._caught_up_s = math.inf
+        elif self._have_grants_settled() and context.index.read(CLOSURE.read) == closure:
+            await open_region(context, closure, is_settled=not (missing and is_assumed))
+            self._begin(None)
+            return
+        await self._record_waits()
+
+    async def _is_compared(self, closure: Closure, *, has_gaps: bool) -> bool:
+        """Starts a comparison if one is needed, and returns whether it permits the opening."""
+        peers = self._peers
+        has_old_state = any(each.may_have_old_state for each in peers.values())
+        if closure.reason == Reason.NEW and not has_old_state and not has_gaps:
+            return True
+        compared = {
+            name: each.handshake
+            for name, each in peers.items()
+            if each.stage is _Stage.ARRIVED and each.handshake and _must_compare(each.handshake)
+        }
+        # A peer that stands in for an absent peer must be compared with its complete data.
+        standing = {name: has_gaps and peers[name].is_source for name in compared}
+        if standing != self._compared_peers and compared:
+            trigger = comparison.trigger_note(self._context)
+            self._trigger_hlc = await comparison.commit_notes(self._context, trigger)
+            self._compared_peers = standing
+        waits = {name: self._comparison_wait(closure, each) for name, each in compared.items()}
+        has_source = any(peers[name].is_source and not waits[name] for name in waits)
+        for name, peer in peers.items():
+            if peer.stage is _Stage.ARRIVED:
+                is_gone = self._now_s() - peer.absent_since_s > RESPONSE_TIMEOUT_S
+                peer.wait = "" if is_gone and has_source else waits.get(name, "")
+        return not any(peers[name].wait for name in compared)
+
+    def _comparison_wait(self, closure: Closure, handshake: RegionHandshake) -> str:
+        name = handshake.region
+        state = self._context.index.read(comparison.PAIRS[name].read)
+        if not (state.inbound and state.outbound) or state.compared_hlc < self._trigger_hlc:
+            cause = f" ({state.obstacle.reason})" if state.obstacle else ""
+            return f"the comparison with region {name} has not finished{cause}"
+        if state.inbound.unrepaired_count:
+            return (
+                f"some changes from region {name} could not be repaired here "
+                f"({state.inbound.reason}). Fix the cause and run `rucket geo verify`, or run "
+                f"{_OVERRIDE}"
+            )
+        # If that region was closed too, neither region has a better claim to be current.
+        is_current = not handshake.is_catching_up and handshake.caught_up_ms <= closure.closed_ms
+        if state.outbound.undecided_count and is_current:
+            return (
+                f"this region has versions that region {name} may have deleted long ago. List "
+                "them with `rucket geo verify`, and keep or delete them with `rucket geo resolve`"
+            )
+        return ""
+
+    def _have_grants_settled(self) -> bool:
+        """Waits briefly for the reports that release grants. A lost grant would never settle."""
+        self._caught_up_s = min(self._caught_up_s, self._now_s())
+        has_pending = self._context.index.read(partial(pending_grants, limit=1))
+        return not has_pending or self._now_s() - self._caught_up_s > _GRANT_WAIT_S_MAX
+
+    async def _record_waits(self) -> None:
+        with self._context.index.snapshot() as snapshot:
+            changed = {
+                name: peer.wait
+                for name, peer in self._peers.items()
+                if peer.wait != WAITS[name].read(snapshot)
+            }
+        if changed:
+            notes = (WAITS[name].update(wait) for name, wait in changed.items())
+            await store_notes(self._context, STREAM, *notes)
+        for wait in filter(None, changed.values()):
+            _logger.info("this region serves no clients yet, because %s", wait)
+
+
+def _must_compare(handshake: RegionHandshake) -> bool:
+    """A peer that is being backfilled cannot be compared until it has all data."""
+    is_backfilled = handshake.is_catching_up and handshake.catch_up_reason == Reason.NEW
+    return handshake.cluster_version >= RECORDED_PURGES_VERSION and not is_backfilled

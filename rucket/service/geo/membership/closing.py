@@ -1,0 +1,193 @@
+"""Finds out that this region has old state, and closes it to clients.
+
+A region that joins without data, or that a restore has created, is closed from its start. A disk
+snapshot leaves no local trace, so only a peer can reveal it:
+
+- The peer has a confirmation from this region for changes that this region no longer has.
+- The peer has received a position in this region's log that the log no longer has.
+- The peer has removed this region, or has declared it away.
+
+Replication soon replaces those positions. A region therefore checks a peer's report before it
+sends or accepts a position. A report never closes a region by itself, because the region verifies
+it against its own current state.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, NamedTuple
+
+from rucket.model.errors import CorruptionError, LogPositionLostError
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.service.commits import store_notes
+from rucket.service.geo.progress.stream_notes import OUTDATED, STREAM_PREFIX
+from rucket.state.regions.serving import (
+    CLOSURE,
+    FIRST_DEPLOYMENT,
+    OPENING,
+    STREAM,
+    WAITS,
+    Closure,
+    Opening,
+    Reason,
+)
+from rucket.state.rows import applied_position
+from rucket.state.rules.stream_rules import highest_received_hlc, stream_position
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from rucket.model.messages.region_messages import RegionHandshake
+    from rucket.model.records import StreamPosition
+    from rucket.ports.index import Snapshot
+    from rucket.ports.log import LogReader
+    from rucket.service.context import ServiceContext
+    from rucket.state.commands import StreamNote
+
+_logger = logging.getLogger(__name__)
+
+
+class PeerReport(NamedTuple):
+    """What a peer knows about this region.
+
+    Attributes:
+        confirmed_hlc, outdated_hlc: See `RegionHandshake`.
+        positions: The positions in this region's log that the peer has received.
+    """
+
+    peer: str
+    confirmed_hlc: int
+    outdated_hlc: int
+    positions: tuple[StreamPosition, ...] = ()
+
+
+def report_in(handshake: RegionHandshake, local_region: str) -> PeerReport:
+    """Returns the report in a handshake of any release."""
+    # Outside a full sync, a stream stores a position only after this region has confirmed it.
+    position_hlc = handshake.position_hlc if local_region in handshake.told else 0
+    return PeerReport(
+        handshake.region,
+        max(handshake.confirmed_hlc, position_hlc),
+        handshake.outdated_hlc,
+        tuple(each for each in (handshake.heard, handshake.claimed) if each is not None),
+    )
+
+
+def outdated_note(context: ServiceContext) -> StreamNote:
+    """Builds the note of a peer's stream that makes the peer catch up when it returns."""
+    return OUTDATED.update(context.clock.wall_ms() << LOGICAL_BITS)
+
+
+def is_reused(log: LogReader, position: StreamPosition) -> bool:
+    """Returns whether a later record has taken the number of an applied position. Blocks."""
+    try:
+        entries = log.read(position.sequence_number - 1, position.sequence_number, 1)
+    except (LogPositionLostError, CorruptionError):
+        return False  # The log of a healthy region is also truncated during a long outage.
+    return entries[0].hlc > position.hlc
+
+
+async def check_report(
+    context: ServiceContext,
+    report: PeerReport,
+    has_reused: Callable[[StreamPosition], Awaitable[bool]] | None = None,
+) -> None:
+    """Closes this region if a peer's report reveals old state.
+
+    Args:
+        has_reused: Calls `is_reused`.
+
+    Raises:
+        OperatingError: The report may reveal old state, and could not be verified or recorded.
+    """
+    if await _find_closure(context, report, has_reused) is None:
+        return
+    # The index may merely lag behind the log.
+    if context.cluster is not None:
+        await context.cluster.read_barrier()
+    else:
+        await store_notes(context, STREAM)
+    if (closure := await _find_closure(context, report, has_reused)) is None:
+        return
+    stream = STREAM_PREFIX + report.peer
+    is_mutual = context.index.read(lambda snapshot: OUTDATED.exists(snapshot, stream))
+    if closure.reason == Reason.OUTDATED and is_mutual:
+        # Both regions have kept serving. Closing both would leave the clients without a region.
+        await store_notes(context, stream, OUTDATED.deletion())
+        opening = Opening(closure.reason, 0, closure.claimed_hlc)
+        await store_notes(context, STREAM, OPENING.update(opening))
+    else:
+        await close_region(context, Reason(closure.reason), closure.claimed_hlc)
+
+
+async def _find_closure(
+    context: ServiceContext,
+    report: PeerReport,
+    has_reused: Callable[[StreamPosition], Awaitable[bool]] | None,
+) -> Closure | None:
+    with context.index.snapshot() as snapshot:
+        if CLOSURE.exists(snapshot):
+            return None
+        settled_hlc = _settled_hlc(snapshot)
+        received_hlc = highest_received_hlc(snapshot, report.peer)
+        sent = stream_position(snapshot, STREAM_PREFIX + report.peer)
+        applied_number, _ = applied_position(snapshot)
+    lost_hlcs = [report.confirmed_hlc] if report.confirmed_hlc > received_hlc else []
+    for position in report.positions:
+        is_known = position.hlc <= max(settled_hlc, 0 if sent is None else sent.hlc)
+        if is_known or not position.sequence_number:
+            continue
+        if position.sequence_number > applied_number or (has_reused and await has_reused(position)):
+            lost_hlcs.append(position.hlc)
+    lost_hlc = max(lost_hlcs, default=0)
+    if (claimed_hlc := max(lost_hlc, report.outdated_hlc)) <= settled_hlc:
+        return None
+    reason = Reason.ROLLED_BACK if lost_hlc > settled_hlc else Reason.OUTDATED
+    return Closure(reason.value, 0, claimed_hlc)
+
+
+async def close_region(context: ServiceContext, reason: Reason, claimed_hlc: int = 0) -> None:
+    """Makes this region refuse clients until it has caught up."""
+    closure = Closure(reason.value, context.clock.wall_ms(), claimed_hlc)
+    await store_notes(context, STREAM, CLOSURE.update(closure))
+    _logger.warning(
+        "this region is %s, and serves no clients until it has caught up with the other regions. "
+        "Run `rucket geo status` to follow the progress",
+        reason.replace("-", " "),
+    )
+
+
+async def open_region(
+    context: ServiceContext,
+    closure: Closure,
+    *,
+    is_override: bool = False,
+    is_settled: bool = True,
+) -> None:
+    """Ends a closure.
+
+    Args:
+        is_settled: False if the region only assumes that it lacks nothing. A peer's report can
+            then still close the region.
+    """
+    settled_hlc = context.index.read(_settled_hlc)
+    if is_settled:
+        _, applied_hlc = context.index.read(applied_position)
+        settled_hlc = max(settled_hlc, closure.claimed_hlc, applied_hlc)
+    opening = Opening(closure.reason, context.clock.wall_ms(), settled_hlc, is_override)
+    await store_notes(context, STREAM, OPENING.update(opening), *closure_deletions(context))
+    if is_override:
+        _logger.warning("an operator has made this region serve clients before it has caught up")
+    else:
+        _logger.info("this region has caught up, and serves clients")
+
+
+def closure_deletions(context: ServiceContext) -> list[StreamNote]:
+    """Builds the notes that remove a closure and its progress."""
+    waits = [WAITS[name].deletion() for name in context.settings.other_regions]
+    return [CLOSURE.deletion(), FIRST_DEPLOYMENT.deletion(), *waits]
+
+
+def _settled_hlc(snapshot: Snapshot) -> int:
+    opening = OPENING.read(snapshot)
+    return 0 if opening is None else opening.settled_hlc

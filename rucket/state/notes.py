@@ -99,6 +99,16 @@ class Note(msgspec.Struct, Generic[T, D], frozen=True):
         value = self.encoded(snapshot, stream)
         return self.default if value is None else self.codec.decode(value)
 
+    def reader(self) -> Callable[[Snapshot], T | D]:
+        """Returns `read` with a precomputed key, for a note that every request reads."""
+        key, default, decode = self.row_key(), self.default, self.codec.decode
+
+        def read(snapshot: Snapshot) -> T | D:
+            value = snapshot.get(Table.STREAMS, key)
+            return default if value is None else decode(value)
+
+        return read
+
     def exists(self, snapshot: Snapshot, stream: str = "") -> bool:
         """Returns whether the note is stored, even if its value is invalid."""
         return self.encoded(snapshot, stream) is not None

@@ -147,6 +147,22 @@ class PeerRegionStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class CatchUpStatus:
+    """The progress of a region that serves no clients until it has caught up.
+
+    Attributes:
+        reason: `new`, `restored`, `rolled-back`, `outdated` or `restoring`.
+        waits: What the region waits for. Each text can follow the word "because".
+        version_count, size_bytes: The object versions that the region has so far.
+    """
+
+    reason: str
+    waits: tuple[str, ...]
+    version_count: int
+    size_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
 class GeoStatus:
     """A region's replication status.
 
@@ -157,12 +173,14 @@ class GeoStatus:
         conflict_count: The number of retained versions that lost a conflict with another
             region.
         peers: The other regions of the deployment.
+        catch_up: None unless the region is catching up.
     """
 
     region: str
     is_joined: bool
     conflict_count: int
     peers: tuple[PeerRegionStatus, ...]
+    catch_up: CatchUpStatus | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -416,6 +434,10 @@ class AdminClient:
         """Return the replication status. Fails if replication is not configured."""
         return parse_geo_status(self._request("GET", "/_geo/status", base=""))
 
+    def mark_first_deployment(self) -> None:
+        """Let a new region serve without the regions that do not respond, as they have no data."""
+        self._request("POST", "/_geo/serve", {"first_deployment": True}, base="")
+
     def compare_regions(
         self, *, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]
     ) -> dict[str, PeerComparison]:
@@ -591,9 +613,18 @@ def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:
             is_joined=bool(body["is_joined"]),
             conflict_count=int(body["conflict_count"]),
             peers=tuple(_parse_peer_region(other) for other in body["regions"]),
+            catch_up=_parse_catch_up(body.get("serving")),
         )
     except (KeyError, TypeError, ValueError) as error:
         raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
+
+
+def _parse_catch_up(serving: Mapping[str, Any] | None) -> CatchUpStatus | None:
+    if serving is None or serving["state"] != "catching-up":  # Earlier releases always serve.
+        return None
+    waits = tuple(map(str, serving["waits"]))
+    counts = int(serving["version_count"]), int(serving["size_bytes"])
+    return CatchUpStatus(str(serving["reason"]), waits, *counts)
 
 
 def parse_comparison(body: Mapping[str, Any]) -> dict[str, PeerComparison]:

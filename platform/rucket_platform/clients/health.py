@@ -51,13 +51,19 @@ def probe(endpoint: str, *, timeout_s: float, proxy: str | None = None) -> Healt
     return Health.READY if status == HTTPStatus.OK else Health.NOT_READY
 
 
+def is_node_ready(endpoint: str, *, timeout_s: float) -> bool:
+    """Return whether a node has started and can be administered.
+
+    Unlike `probe`, this also succeeds while the node's region is catching up.
+    """
+    return _send_request(endpoint, f"{_READY}?scope=node", timeout_s) == HTTPStatus.OK
+
+
 def first_ready_endpoint(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:
     """Return the first endpoint that is ready, or the first endpoint if none is ready."""
     if len(endpoints) == 1:
         return endpoints[0]
-    ready = (
-        endpoint for endpoint in endpoints if probe(endpoint, timeout_s=timeout_s) is Health.READY
-    )
+    ready = (endpoint for endpoint in endpoints if is_node_ready(endpoint, timeout_s=timeout_s))
     return next(ready, endpoints[0])
 
 

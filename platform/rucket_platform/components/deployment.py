@@ -120,6 +120,7 @@ class Deployment(pulumi.ComponentResource):
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
+        self._catch_ups: list[pulumi.Resource] = []
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
         )
@@ -217,6 +218,7 @@ class Deployment(pulumi.ComponentResource):
             for region in regions.values():
                 region.save_keys(regions.values())
         self._guarded += [one for region in regions.values() for one in region.guarded]
+        self._catch_ups += [one for region in regions.values() for one in region.catch_ups]
         self._guarded += self._links.create(regions)
         return {one.name: regions[one.name].outputs for one in topology.regions}
 
@@ -327,8 +329,10 @@ class Deployment(pulumi.ComponentResource):
             proxy_protocol=proxied or None,
             owner=self._owner,
         )
+        needed = [self._check, *self._catch_ups]
         if not topology.hosts:
-            return [Endpoint(f"{self._name}-endpoint", args, self._child_options())]
+            options = pulumi.ResourceOptions(parent=self, depends_on=needed)
+            return [Endpoint(f"{self._name}-endpoint", args, options)]
         endpoints: list[Endpoint] = []
         for name in topology.endpoint_hosts:
             host_args = replace(
@@ -342,7 +346,7 @@ class Deployment(pulumi.ComponentResource):
                 release=self._args.release,
             )
             # Update the load balancers in sequence, so that clients always find a running instance.
-            options = pulumi.ResourceOptions(parent=self, depends_on=[self._check, *endpoints[-1:]])
+            options = pulumi.ResourceOptions(parent=self, depends_on=[*needed, *endpoints[-1:]])
             endpoints.append(Endpoint(f"{self._name}-endpoint-{name}", host_args, options))
         return endpoints
 

@@ -14,6 +14,8 @@ from rucket_platform.provider.guards.shared_contents import declared_elsewhere
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
+    CatchUp,
+    CatchUpArgs,
     Certificates,
     Credentials,
     CredentialsArgs,
@@ -111,6 +113,7 @@ class Region(pulumi.ComponentResource):
             so that `pulumi state delete` still works on them. Each node has its own removal check.
         buckets: The bucket resources, by bucket name.
         access_keys: The keys of each user that the region declares.
+        catch_ups: The resources that wait until the region serves clients.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -126,6 +129,7 @@ class Region(pulumi.ComponentResource):
         self._nodes = self._create_nodes()
         self.buckets: dict[str, Bucket] = {}
         self.access_keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
+        self.catch_ups = self._create_catch_ups()
         self._region_provider = self._create_provider()
         contents = self._create_contents()
         if args.deployment is None:
@@ -389,6 +393,16 @@ class Region(pulumi.ComponentResource):
             declared, self._args.region
         )
 
+    def _create_catch_ups(self) -> list[CatchUp]:
+        args = self._args
+        layouts = self._key_locations([args.region])
+        if args.deployment is None or len(args.deployment.topology.regions) == 1 or not layouts:
+            return []
+        # A dependency would prevent `pulumi state delete` on a node.
+        endpoints = [_without_dependencies(node.endpoint) for node in self._nodes]
+        inputs = CatchUpArgs(layouts[0], endpoints, args.start_timeout_s, args.region.has_contents)
+        return [CatchUp(f"{self._name}-catch-up", inputs, self._child_options())]
+
     def _create_provider(self) -> RegionProvider:
         """Declare the provider for the region's contents, even if the region has no contents.
 
@@ -416,7 +430,7 @@ class Region(pulumi.ComponentResource):
                 declared_elsewhere=kept,
                 **self._ca_outputs(),
             ),
-            pulumi.ResourceOptions(parent=self, depends_on=pauses),
+            pulumi.ResourceOptions(parent=self, depends_on=[*pauses, *self.catch_ups]),
         )
 
     def _create_data_marker(self) -> pulumi.Resource:

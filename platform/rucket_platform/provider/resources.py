@@ -585,6 +585,20 @@ class UserKeys(_Resource[UserKeysArgs]):
 
 
 @dataclass(frozen=True, slots=True)
+class CatchUpArgs:
+    """The inputs of a `CatchUp`. See `provider/regions/catch_up.py`."""
+
+    layout: dict[str, Any]
+    endpoints: list[pulumi.Output[str]]
+    start_timeout_s: float
+    has_contents: bool
+
+
+class CatchUp(_Resource[CatchUpArgs]):
+    """The wait until a replicating region serves clients."""
+
+
+@dataclass(frozen=True, slots=True)
 class KeyBackupArgs:
     """The inputs of a `KeyBackup`. See `provider/guards/key_backup.py`."""
 

@@ -80,6 +80,7 @@ from rucket_platform.provider.properties import (
     is_unknown,
     to_engine,
 )
+from rucket_platform.provider.regions.catch_up import CatchUpKind
 from rucket_platform.provider.regions.certificates import CertificatesKind
 from rucket_platform.provider.regions.credentials import CredentialsKind
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
@@ -326,6 +327,8 @@ class RucketProvider(Provider):
                 ownership.check_claims(before, after, inputs[OWNER])
             self._guard.check_deployment(before, after)
             require_encryption_field(inputs)
+            if not old and isinstance(catch_ups := self._kinds[CatchUpKind.token], CatchUpKind):
+                catch_ups.inspect_new_stack(after)
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
             ownership.check_new_region(RegionLayout.from_host_secrets(inputs))
         elif (new := _placement(kind, inputs)) and ownership.check_placement(
@@ -439,6 +442,7 @@ def _kinds(
         ChangeCheckKind(),
         RemovalGuardKind(),
         RestorePauseKind(),
+        CatchUpKind(releases),
         BucketKind(connection),
         BucketRoutingKind(connection),
         CopySecretKind(),

@@ -59,6 +59,11 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
                 report.name, "-", "[yellow]standalone[/]", "", "", conflicts, "not joined"
             )
         else:
+            if (catch_up := status.catch_up) is not None:
+                so_far = f"{catch_up.version_count} versions, {format_size(catch_up.size_bytes)}"
+                reason = "; ".join((f"serves no clients, has {so_far}", *catch_up.waits))
+                cells = "-", "[yellow]catching up[/]", "", "", "", escape(one_line(reason))
+                table.add_row(report.name, *cells)
             for peer in status.peers:
                 table.add_row(
                     report.name,

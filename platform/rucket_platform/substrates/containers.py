@@ -25,7 +25,7 @@ from docker.types import LogConfig, Mount
 from requests import RequestException
 
 from rucket_platform.clients.container_engine import connect_engine
-from rucket_platform.clients.health import Health, probe
+from rucket_platform.clients.health import is_node_ready
 from rucket_platform.errors import NodeStartFailed, SubstrateError
 from rucket_platform.invocation import command as user_command
 from rucket_platform.settings_file.cluster_section import member_addresses
@@ -218,7 +218,7 @@ def _status(
         return (NodeStatus.ABSENT if is_absent else NodeStatus.DEAD), None
     pid = int(container.attrs["State"]["Pid"])
     if not poll(
-        lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+        lambda: is_node_ready(endpoint, timeout_s=_PROBE_TIMEOUT_S),
         timeout_s=_OBSERVE_TIMEOUT_S,
     ):
         return NodeStatus.NOT_READY, pid
@@ -300,7 +300,7 @@ def _wait_ready(plan: NodePlan, container: Container) -> None:
     reason = f"not ready within {plan.start_timeout_s:g} s"
     exit_code = None
     if poll(
-        lambda: has_exited() or probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+        lambda: has_exited() or is_node_ready(endpoint, timeout_s=_PROBE_TIMEOUT_S),
         timeout_s=plan.start_timeout_s,
     ):
         if not has_exited():

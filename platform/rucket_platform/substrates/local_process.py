@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from rucket_platform.clients.health import Health, probe
+from rucket_platform.clients.health import is_node_ready
 from rucket_platform.image.packages import server_files
 from rucket_platform.installation import scripts_directory
 from rucket_platform.settings_file.server_config import render
@@ -92,7 +92,7 @@ class LocalProcesses:
             status = NodeStatus.ABSENT if files.read_config() is None else NodeStatus.DEAD
             return status, None
         if not poll(
-            lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+            lambda: is_node_ready(endpoint, timeout_s=_PROBE_TIMEOUT_S),
             timeout_s=_OBSERVE_TIMEOUT_S,
         ):
             return NodeStatus.NOT_READY, process.pid
@@ -147,7 +147,7 @@ class LocalProcesses:
         process.start(
             plan.command,
             digest(render(settings)),
-            is_ready=lambda: probe(settings.endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+            is_ready=lambda: is_node_ready(settings.endpoint, timeout_s=_PROBE_TIMEOUT_S),
             timeout_s=plan.start_timeout_s,
             stop_timeout_s=_stop_timeout_s(files),
             release=plan.release,

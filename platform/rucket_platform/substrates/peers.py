@@ -11,7 +11,7 @@ import httpx
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from rucket_platform.clients.health import Health, probe
+from rucket_platform.clients.health import is_node_ready
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.node_files import NodeFiles
 
@@ -66,8 +66,7 @@ class LocalPeers:
             name
             for name, server in servers.items()
             if "bind" in server
-            and probe(client_url(server["bind"], server), timeout_s=_PROBE_TIMEOUT_S)
-            is Health.READY
+            and is_node_ready(client_url(server["bind"], server), timeout_s=_PROBE_TIMEOUT_S)
         ]
 
     def admin(self, name: str) -> AdminClient | None:

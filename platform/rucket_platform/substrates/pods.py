@@ -129,6 +129,10 @@ class Pods:
             self.request(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json"))
         )
 
+    def mark_first_deployment(self) -> None:
+        """See `AdminClient.mark_first_deployment`."""
+        self.execute(None, ("rucket", "geo", "serve", "--first-deployment", "--yes", *SETTINGS))
+
     def compare_regions(self) -> dict[str, PeerComparison]:
         """Run `rucket geo verify --data` in a ready pod, and return the results by S3 region name.
 

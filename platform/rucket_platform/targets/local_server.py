@@ -16,15 +16,17 @@ import httpx
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.health import Health, probe
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import AdminApiError, TargetError, WaitTimeout
+from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings
 from rucket_platform.substrates.local_process import LocalProcesses
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.substrates.substrate import NodePlan
 from rucket_platform.targets.target import Account, Target
-from rucket_platform.wait import poll
+from rucket_platform.wait import poll, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology import SettingValue
 
 _HOST = "127.0.0.1"
+_PROBE_TIMEOUT_S = 2.0
 _START_TIMEOUT_S = 180.0  # Allows for a heavily loaded machine.
 
 
@@ -114,10 +117,17 @@ class LocalServer:
 
         Raises:
             SubstrateError: The server did not start.
+            WaitTimeout: The server's region did not catch up.
         """
         pid = self._substrate.ensure(self.plan).pid
         if pid is None:
             raise TargetError(f"the server in {self.plan.directory} exited right after it started")
+        if GEO in self.plan.settings.sections:
+            wait_until(
+                lambda: probe(self.endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+                timeout_s=_START_TIMEOUT_S,
+                description=f"{self.plan.name} to catch up with the other regions",
+            )
         if not self._accounts:
             self._accounts = self._create_users()
         return Target(

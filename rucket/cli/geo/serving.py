@@ -21,6 +21,7 @@ _REASONS = {
     "restored": "it was restored from a backup",
     "rolled-back": "it has lost changes that another region had seen",
     "outdated": "another region had removed it or declared it away",
+    "restoring": "a backup is being restored into it",
 }
 
 

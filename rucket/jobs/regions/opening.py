@@ -54,6 +54,7 @@ _POLL_S_MAX: Final = 1.0
 _QUICK_POLLS_S: Final = 20.0
 _CALL_TIMEOUT_S: Final = 10.0
 _BARRIER_INTERVAL_S: Final = 5.0
+_JOIN_S_MAX: Final = 3.0
 _GRANT_WAIT_S_MAX: Final = 10.0
 _OVERRIDE: Final = "`rucket geo serve --yes`"
 
@@ -149,7 +150,7 @@ class RegionOpening:
         if not index.read(joined_region_name):
             is_starting = self._now_s() - self._begun_s < _QUICK_POLLS_S
             return no_work(_POLL_S_MIN if is_starting else _OPEN_POLL_S)
-        if closure is None:
+        if closure is None or closure.reason == Reason.RESTORING:
             return no_work(_OPEN_POLL_S)
         peer = self._peers[name]
         await self._poll(name, peer, closure)
@@ -191,7 +192,13 @@ class RegionOpening:
             self._mark_absent(peer, _Stage.ABSENT, wait, started_s)
             return
         if not handshake.joined_as:
-            wait = f"region {name} has not joined yet. If it has data, run `rucket geo join` there"
+            # A region without data joins by itself.
+            wait = f"region {name} has not joined yet"
+            is_late = (
+                peer.stage is _Stage.UNJOINED and started_s - peer.absent_since_s > _JOIN_S_MAX
+            )
+            if is_late and not handshake.is_catching_up:
+                wait = f"region {name} has its own data. Run `rucket geo join` in that region"
             self._mark_absent(peer, _Stage.UNJOINED, wait, started_s)
             return
         peer.handshake, peer.absent_since_s = handshake, math.inf
@@ -209,7 +216,8 @@ class RegionOpening:
         )
 
     def _mark_absent(self, peer: _Peer, stage: _Stage, wait: str, since_s: float) -> None:
-        peer.absent_since_s = min(peer.absent_since_s, since_s)
+        is_new = peer.stage not in (stage, _Stage.ARRIVED)
+        peer.absent_since_s = since_s if is_new else min(peer.absent_since_s, since_s)
         if peer.stage is not _Stage.ARRIVED:
             peer.stage, peer.wait = stage, wait
 

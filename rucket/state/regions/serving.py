@@ -23,6 +23,8 @@ class Reason(enum.StrEnum):
     RESTORED = "restored"
     ROLLED_BACK = "rolled-back"
     OUTDATED = "outdated"
+    RESTORING = "restoring"
+    """A backup is being restored into the running store. Only this reason needs no peers."""
 
 
 class Closure(Record, frozen=True):

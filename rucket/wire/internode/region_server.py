@@ -53,6 +53,7 @@ from rucket.ports.asgi import (
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.membership.gate import gate_of
+from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import claimed_position
 from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
@@ -64,7 +65,7 @@ from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
-from rucket.state.regions.serving import CLOSURE, OPENING
+from rucket.state.regions.serving import OPENING
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 from rucket.wire.s3.malformed_requests import render_malformed_request
@@ -144,7 +145,8 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         claimed = claimed_position(snapshot, request.sender)
         confirmed_hlc = CONFIRMED.read(snapshot, stream)
         outdated_hlc = OUTDATED.read(snapshot, stream)
-        closure, opening = CLOSURE.read(snapshot), OPENING.read(snapshot)
+        closure = find_closure(snapshot, context.settings, context.clock.wall_ms())
+        opening = OPENING.read(snapshot)
     catch_up = closure or opening
     return RegionHandshake(
         PROTOCOL_VERSION,

@@ -125,7 +125,8 @@ spec:
         httpGet: {path: /minio/health/live, port: s3, scheme: {{ upper $scheme }}}
         {{- toYaml .Values.livenessProbe | nindent 8 }}
       readinessProbe:
-        httpGet: {path: /minio/health/ready, port: s3, scheme: {{ upper $scheme }}}
+        # A region that is catching up needs its Services for replication and administration. Its clients get 503.
+        httpGet: {path: "/minio/health/ready{{ if .Values.geo.regions }}?scope=node{{ end }}", port: s3, scheme: {{ upper $scheme }}}
         {{- toYaml .Values.readinessProbe | nindent 8 }}
       {{- with .Values.resources }}
       resources: {{- toYaml . | nindent 8 }}

@@ -13,7 +13,8 @@ from rucket_platform.hosts.agent import layout, system
 from rucket_platform.hosts.agent.messages import ProxyRequest, ProxyResponse, Refused
 from rucket_platform.hosts.agent.ownership import require_owner
 
-READY_PATH = "/minio/health/ready"
+READY_PATH = "/minio/health/ready?scope=node"
+"""A node must count as started while its region is catching up."""
 HEALTH_TIMEOUT_S = 2.0
 _REQUEST_TIMEOUT_S = 30.0
 _LOG_LINES = 20

@@ -33,8 +33,9 @@ def refresh_content(
     """Read a resource, or return `recorded` if the region as a whole cannot serve the request."""
     if restoring_region():
         return recorded  # The state must keep the access keys that the restore will bring back.
-    # Without a quorum, each request would wait and retry for a minute before it failed.
-    problem = _NOT_READY if region.other_endpoints and _is_unready(region) else None
+    # Without a quorum, each request would wait and retry for a minute before it failed. A region
+    # that is catching up would report the users that have not arrived yet as deleted.
+    problem = _NOT_READY if _is_unready(region) else None
     if problem is None:
         try:
             return kind.read(resource_id, recorded.state, recorded.inputs)

@@ -149,6 +149,17 @@ def has_data_anywhere(region: RegionLayout) -> bool:
     return any(found and found["has_data"] for found in _inspect_all(sites_of(region).values()))
 
 
+def is_unused(region: RegionLayout) -> bool:
+    """Whether all of the region's sites respond, and none has or is expected to have data."""
+    findings = _inspect_all(sites_of(region).values())
+    return bool(findings) and all(
+        found is not None
+        and not _is_occupied(found)
+        and not any(claim["expects_data"] for claim in found["claims"])
+        for found in findings
+    )
+
+
 @contextmanager
 def claimed(old: Placement | None, new: Placement | None) -> Iterator[None]:
     """Claim the site before a resource is created or updated, and record the result."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.errors import PlatformError
+from rucket_platform.errors import PlatformError, SubstrateError
 from rucket_platform.hosts.peers import HostPeers
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import is_unknown
@@ -22,7 +22,7 @@ from rucket_platform.substrates.substrate import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket_platform.clients.admin import AdminClient
+    from rucket_platform.clients.admin import AdminClient, GeoStatus
     from rucket_platform.substrates.helm_releases import HelmReleases
     from rucket_platform.substrates.peers import Peers
 
@@ -170,6 +170,34 @@ class DeployedRegion:
             return any(not admin.geo_status().is_joined for admin in self._admins[:1])
         except PlatformError:
             return False  # The handover refuses a region that does not respond.
+
+    def geo_status(self) -> GeoStatus:
+        """Return the replication status.
+
+        Raises:
+            PlatformError: The region does not respond.
+        """
+        if self._layout.namespace is not None:
+            return self._layout.release.pods.geo_status()
+        return self._first_admin().geo_status()
+
+    def mark_first_deployment(self) -> None:
+        """Tell the region that no other region has data.
+
+        Raises:
+            PlatformError: The region does not respond.
+        """
+        if self._layout.namespace is not None:
+            self._layout.release.pods.mark_first_deployment()
+        else:
+            self._first_admin().mark_first_deployment()
+
+    def _first_admin(self) -> AdminClient:
+        """Ask one node at a time, because a large region is polled during its whole catch-up."""
+        for name in self._names:
+            if self._peers.ready([name]) and (admin := self._peers.admin(name)) is not None:
+                return admin
+        raise SubstrateError(f"no node of region {self._layout.name} is ready.")
 
     @property
     def members(self) -> set[str]:

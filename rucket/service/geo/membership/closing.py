@@ -150,11 +150,12 @@ async def close_region(context: ServiceContext, reason: Reason, claimed_hlc: int
     """Makes this region refuse clients until it has caught up."""
     closure = Closure(reason.value, context.clock.wall_ms(), claimed_hlc)
     await store_notes(context, STREAM, CLOSURE.update(closure))
-    _logger.warning(
-        "this region is %s, and serves no clients until it has caught up with the other regions. "
-        "Run `rucket geo status` to follow the progress",
-        reason.replace("-", " "),
-    )
+    if reason is not Reason.RESTORING:
+        _logger.warning(
+            "this region is %s, and serves no clients until it has caught up with the other "
+            "regions. Run `rucket geo status` to follow the progress",
+            reason.replace("-", " "),
+        )
 
 
 async def open_region(

@@ -14,7 +14,7 @@ from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes, 
 from rucket.service.geo.membership.closing import closure_deletions
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
 from rucket.state.regions.restore_notes import REJOIN_DEADLINE, REJOIN_STREAM, may_rejoin
-from rucket.state.regions.serving import CLOSURE, STREAM
+from rucket.state.regions.serving import CLOSURE, STREAM, Reason
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -40,5 +40,5 @@ async def record_removal_of_peers(context: ServiceContext) -> None:
         await commit_notes(context, *notes)
     if context.index.read(lambda snapshot: may_rejoin(snapshot, context.clock.wall_ms())):
         await store_notes(context, REJOIN_STREAM, REJOIN_DEADLINE.update(0))
-    if context.index.read(CLOSURE.exists):
+    if (closure := context.index.read(CLOSURE.read)) and closure.reason != Reason.RESTORING:
         await store_notes(context, STREAM, *closure_deletions(context))

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
-from rucket.service.geo.membership.joining import find_closure
-from rucket.state.regions.serving import CLOSURE
+from rucket.service.geo.membership.joining import current_closure
+from rucket.state.regions.serving import CLOSURE, Reason
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -35,6 +35,10 @@ _CATCHING_UP: Final = (
     "administrative requests that are signed with the root key. Use another region, or run `rucket "
     "geo status` to see what this region waits for."
 )
+_RESTORING: Final = (
+    "A backup is being restored into this store. If the restore was interrupted, run `rucket "
+    "restore` again."
+)
 _DISABLED: Final = (
     "This server serves only administrative requests that are signed with the root key, because "
     "server.serves_clients is false. Use another region."
@@ -42,20 +46,22 @@ _DISABLED: Final = (
 
 
 class ServingGate:
-    """The gate of one gateway process. It is open unless `start` finds a reason to enforce it."""
+    """The gate of one gateway process. It is always open until `start` is called."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
         self._is_enforced = self._is_disabled = False
         self._asks_until_s = 0.0
         self._asking_count = self._verifying_count = 0
-        self._may_be_unjoined = True
+        self._may_be_unjoined = False
+        self._read_closure = CLOSURE.reader()
 
     def start(self, peers: Iterable[Peer], open_log: Callable[[], LogReader] | None) -> None:
         """Asks the peers whether this region was rolled back. Call this before any request."""
         context = self._context
         self._is_disabled = not context.settings.serves_clients
-        self._is_enforced = self._is_disabled or bool(context.settings.other_regions)
+        self._is_enforced = True
+        self._may_be_unjoined = bool(context.settings.other_regions)
         self._asks_until_s = context.clock.monotonic_s() + ASK_S_MAX
         for peer in peers:
             self._asking_count += 1
@@ -104,20 +110,26 @@ class ServingGate:
         if self._is_disabled or self._verifying_count or self.is_asking:
             return True
         if self._may_be_unjoined:
-            if self._closed_ms() is not None:
+            if current_closure(self._context) is not None:
                 return True
             self._may_be_unjoined = False  # Any later closure has a note.
-        return (index or self._context.index).read(CLOSURE.exists)
+        closure = (index or self._context.index).read(self._read_closure)
+        has_peers = bool(self._context.settings.other_regions)
+        return closure is not None and (has_peers or closure.reason == Reason.RESTORING)
 
     def refusal(self) -> ServiceUnavailable | None:
         """Returns the error for clients, or None if the gate is open."""
         if not self.is_closed():
             return None
-        return ServiceUnavailable(_DISABLED if self._is_disabled else _CATCHING_UP)
+        if self._is_disabled:
+            return ServiceUnavailable(_DISABLED)
+        return ServiceUnavailable(
+            _CATCHING_UP if self._context.settings.other_regions else _RESTORING
+        )
 
     def require_open(self) -> None:
         """Raises the `refusal`, if there is one."""
-        if self._is_enforced and (error := self.refusal()) is not None:
+        if (error := self.refusal()) is not None:
             raise error
 
     def admit_administrator(
@@ -131,20 +143,16 @@ class ServingGate:
         """
         if not self.is_closed():
             return
-        closed_ms, session = self._closed_ms(), requester.session
-        if closed_ms is None and not needs_quorum and not self._is_disabled:
+        closure, session = current_closure(self._context), requester.session
+        if closure is None and not needs_quorum and not self._is_disabled:
             return
         # An older session may have been revoked in the changes that this region lacks.
-        if session is not None and session.origin and session.issued_ms >= (closed_ms or 0):
+        closed_ms = 0 if closure is None else closure.closed_ms
+        if session is not None and session.origin and session.issued_ms >= closed_ms:
             access_key_id = session.origin.access_key_id
         users = self._context.settings.users
         if not any(user.is_root and user.access_key_id == access_key_id for user in users):
             self.require_open()
-
-    def _closed_ms(self) -> int | None:
-        now_ms = self._context.clock.wall_ms()
-        closure = self._context.index.read(partial(find_closure, now_ms=now_ms))
-        return None if closure is None else closure.closed_ms
 
 
 def gate_of(context: ServiceContext) -> ServingGate:

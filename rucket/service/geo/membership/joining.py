@@ -30,7 +30,7 @@ from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ServiceContext, ServiceSettings
 
 
 class JoinResult(msgspec.Struct, frozen=True):
@@ -87,9 +87,11 @@ def has_own_data(snapshot: Snapshot) -> bool:
     return any(_preexisting_names(snapshot))
 
 
-def find_closure(snapshot: Snapshot, now_ms: int) -> Closure | None:
-    """Returns why a region with peers must catch up, also before its join has recorded that."""
+def find_closure(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> Closure | None:
+    """Returns why this store serves no clients, also before its join has recorded that."""
     closure = CLOSURE.read(snapshot)
+    if not settings.other_regions:
+        return closure if closure is not None and closure.reason == Reason.RESTORING else None
     if closure is not None or joined_region_name(snapshot) or OPENING.exists(snapshot):
         return closure
     if may_rejoin(snapshot, now_ms):
@@ -99,9 +101,14 @@ def find_closure(snapshot: Snapshot, now_ms: int) -> Closure | None:
     return None if has_data else Closure(Reason.NEW.value, 0)
 
 
+def current_closure(context: ServiceContext) -> Closure | None:
+    """Calls `find_closure` with the context's index."""
+    settings, now_ms = context.settings, context.clock.wall_ms()
+    return context.index.read(lambda snapshot: find_closure(snapshot, settings, now_ms))
+
+
 async def _join(context: ServiceContext) -> None:
-    now_ms = context.clock.wall_ms()
-    closure = context.index.read(lambda snapshot: find_closure(snapshot, now_ms))
+    closure = current_closure(context)
     if closure is not None and not closure.closed_ms:
         await close_region(context, Reason(closure.reason))
     if not context.index.read(is_recorded_restore):

@@ -12,7 +12,7 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import store_notes
 from rucket.service.geo.membership.closing import open_region
-from rucket.service.geo.membership.joining import find_closure, has_own_data
+from rucket.service.geo.membership.joining import current_closure, find_closure, has_own_data
 from rucket.state.inspection.recount import all_rows
 from rucket.state.job_controls import PAUSED
 from rucket.state.regions.serving import FIRST_DEPLOYMENT, OPENING, STREAM, WAITS, Reason
@@ -72,9 +72,7 @@ def view_serving(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> 
     """Returns the state. During a catch-up, this reads one row for each bucket."""
     if not settings.serves_clients:
         return ServingView(ServingState.DISABLED)
-    if not settings.other_regions:
-        return ServingView(ServingState.SERVING)
-    if (closure := find_closure(snapshot, now_ms)) is None:
+    if (closure := find_closure(snapshot, settings, now_ms)) is None:
         if (opening := OPENING.read(snapshot)) is None or not opening.opened_ms:
             return ServingView(ServingState.SERVING)
         return ServingView(
@@ -85,7 +83,9 @@ def view_serving(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> 
         for name in _NEEDED_JOBS
         if PAUSED[name].exists(snapshot)
     ]
-    if not joined_region_name(snapshot) and has_own_data(snapshot):
+    if closure.reason == Reason.RESTORING:
+        waits = ["a restore has not finished. If it was interrupted, run `rucket restore` again"]
+    elif not joined_region_name(snapshot) and has_own_data(snapshot):
         waits.append("this region has not joined the other regions. Run `rucket geo join`")
     waits += filter(None, (WAITS[name].read(snapshot) for name in settings.other_regions))
     version_count = size_bytes = 0
@@ -115,8 +115,7 @@ async def serve_now(context: ServiceContext, request: ServeRequest) -> ServingVi
             "This server serves no clients, because server.serves_clients is false. Remove that "
             "setting, and restart the server."
         )
-    closure = context.index.read(lambda snapshot: find_closure(snapshot, now_ms))
-    if closure is not None and settings.other_regions:
+    if (closure := current_closure(context)) is not None:
         if request.first_deployment and closure.reason != Reason.NEW:
             raise InvalidRequest(
                 "This is not a first deployment, because this region has old state. Run `rucket "

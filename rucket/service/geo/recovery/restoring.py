@@ -36,6 +36,7 @@ from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
 from rucket.service.commits import committed, new_commit_id, store_notes
+from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.membership.rejoining import record_origin
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
@@ -53,6 +54,7 @@ from rucket.state.commands import (
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.notes import Note, packed
 from rucket.state.regions.restore_notes import JOINED_AS
+from rucket.state.regions.serving import CLOSURE, Reason
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.set_aside import totals_by_target
@@ -170,6 +172,7 @@ class Restore:
         run = self._context.tasks.run_blocking
         await self._await_cluster_version()
         full_sync: FullSync | None = await self._begin()
+        await close_region(self._context, Reason.RESTORING)
         await record_origin(self._context, self._source.index)
         while full_sync is not None:
             changes, following = await run(full_sync.next, self._source.index)
@@ -182,6 +185,7 @@ class Restore:
         await record_origin(self._context, self._source.index)  # This renews the deadline.
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
+        await store_notes(self._context, CLOSURE.stream, CLOSURE.deletion())
         committed(await self._context.commits.commit(EndStream(self._new_id(), _PROGRESS.stream)))
         return self._report
 

@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 
 from rucket.service.geo.comparison.reports import ResolveRequest
+from rucket.service.geo.membership.serving_status import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account import UserStatus
@@ -485,6 +486,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "POST /_geo/join",
             "Merges this region with the other regions, or previews the merge.",
             geo._Join,
+        ),
+        (
+            "POST /_geo/serve",
+            (
+                "Makes a region that is catching up serve clients at once. With "
+                "`first_deployment`, it only stops waiting for regions that do not respond."
+            ),
+            ServeRequest,
         ),
         (
             "GET /_geo/conflicts",

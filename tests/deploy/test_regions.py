@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 from typing import Any
 
@@ -10,6 +11,7 @@ import yaml
 from botocore.exceptions import ClientError
 from mypy_boto3_s3 import S3Client
 
+from rucket_platform.clients.health import Health, probe
 from rucket_platform.wait import wait_until
 from tests.deploy.project import (
     LOOPBACK,
@@ -135,6 +137,58 @@ def test_regions_that_had_data_go_on_until_they_join(project: Project) -> None:
         _join(project, found)
     assert _arrived(clients["us"], "eu") == b"eu"
     assert _arrived(clients["eu"], "us") == b"us"
+
+
+@pytest.mark.slow
+def test_up_returns_only_when_an_emptied_region_has_caught_up(project):
+    slow = {"geo": {"max_bytes_per_s": 500_000}}
+    declared = [_replicating("eu", buckets=[{"name": "photos"}], settings=slow), _replicating("us")]
+    project.declare({"replicate": True, "regions": declared})
+    project.run("up")
+    body = os.urandom(1_000_000)
+    for number in range(4):
+        project.s3("us").put_object(Bucket="photos", Key=str(number), Body=body)
+    _arrived(project.s3("eu"), "3")
+    project.kill_node("us", "us-1")
+    shutil.rmtree(project.state / STACK / "us")
+
+    project.run("up", extra={"RUCKET_LOST_REGIONS": "us"})
+
+    assert probe(project.regions()["us"]["endpoints"][0], timeout_s=5) is Health.READY
+    assert project.s3("us").get_object(Bucket="photos", Key="3")["Body"].read() == body
+    assert "is up to date" in project.run("preview").out
+
+
+@pytest.mark.slow
+def test_a_first_deployment_does_not_wait_for_the_link_between_its_regions(project):
+    (unused,) = free_ports(1)
+    declared = [_replicating(name, buckets=[{"name": name * 2}]) for name in ("eu", "us")]
+    proxy = {"outbound": {"proxy_url": f"http://{LOOPBACK}:{unused}", "proxy_regions": True}}
+    project.declare({"replicate": True, "regions": declared, "settings": proxy})
+
+    project.run("up")
+
+    for name in ("eu", "us"):
+        assert [it["Name"] for it in project.s3(name).list_buckets()["Buckets"]] == [name * 2]
+
+
+@pytest.mark.slow
+def test_a_region_beside_a_store_that_has_not_joined_gets_its_buckets_after_the_join(project):
+    declared = [region("eu")]
+    project.declare({"regions": declared})
+    project.run("up")
+    create_bucket(project.s3("eu"), "photos")
+    project.s3("eu").put_object(Bucket="photos", Key="eu", Body=b"eu")
+    original = project.regions()["eu"]
+    (declared[0]["nodes"][0]["geo_port"],) = free_ports(1)
+    declared.append(_replicating("us", buckets=[{"name": "logs"}]))
+    project.declare({"replicate": True, "regions": declared})
+
+    assert "rucket geo join" in project.run("up", expect=1).err
+
+    _join(project, original)
+    project.run("up")
+    assert project.s3("us").get_object(Bucket="photos", Key="eu")["Body"].read() == b"eu"
 
 
 @pytest.mark.slow

@@ -185,7 +185,11 @@ def test_a_region_with_another_secret_is_refused_and_says_so(tmp_path: Path) -> 
     pair = Regions(tmp_path)
     pair.servers[NAMES[1]].config["geo"] = {**pair.geo, "secret": SECRET[::-1]}
     with ExitStack() as stack:
-        eu, us = pair.start(stack)
+        for name in NAMES:
+            server = pair.start_closed(name, stack)
+            pair.geo_command(name, "serve", "--yes")
+            server.wait_ready()
+        eu, us = map(pair.client, NAMES)
         eu.create_bucket(Bucket="secret")
         status = wait_until(
             lambda: (

@@ -381,13 +381,20 @@ def test_a_region_is_added_to_a_store_with_data(tmp_path, stack):
     _store_cat(original.start())
     original.stop()
     original.config["geo"] = regions.geo
-    regions.start(stack)
+    regions.start_closed(REGIONS[0], stack)
+    assert _cat(original.start()) == _CAT
 
+    def waits():
+        return " ".join(regions.geo_command(REGIONS[0], "status")["serving"]["waits"])
+
+    wait_until(lambda: "Run `rucket geo join`" in waits(), "the new region's advice")
+    assert not new.is_ready()
     with Procedure("regions.md#setting-up-regions") as procedure:
         procedure.run("rucket geo join", original)
         procedure.run("rucket geo status", original, repeats=True, varying=_AFTER_THE_STATE)
         procedure.run("rucket geo verify", original, repeats=True)
 
+    new.wait_ready()
     assert _cat(new) == _CAT
 
 

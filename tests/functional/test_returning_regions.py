@@ -130,14 +130,16 @@ def test_a_region_returns_with_old_state_as_the_manual_shows(tmp_path):
         returning.kill()
         shutil.rmtree(returning.data_dir)
         rucket_output("restore", backup, "-c", config)
-        returning.start()
+        regions.start_closed(EU, stack)
 
         with Procedure("regions.md#returning-with-old-state") as procedure:
             procedure.run(
                 "rucket geo verify", returning, exit_code=1, repeats=True, varying=counters
             )
+            assert not returning.is_ready()
             procedure.run("rucket geo resolve", returning, repeats=True, varying=counters)
 
+        returning.wait_ready()
         assert "cat.jpg" not in _keys(regions.client(EU), "photos")
 
 

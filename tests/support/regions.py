@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import ClientError
 
+from rucket_platform.clients.health import is_node_ready
 from tests.support.clients import regional_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
@@ -50,6 +51,15 @@ class Regions:
         start_together(self.servers.values(), stack)
         eu, us = (self.client(name) for name in NAMES)
         return eu, us
+
+    def start_closed(self, name: str, stack: ExitStack) -> RucketProcess:
+        """Starts a server whose region may have to catch up, until it can be administered."""
+        server = self.servers[name]
+        server.spawn()
+        stack.callback(server.kill)
+        server.wait_live()
+        wait_until(lambda: is_node_ready(server.endpoint, timeout_s=2), f"the start of {name}")
+        return server
 
     def client(self, name: str) -> Any:
         """An S3 client of one, which signs for the other."""

@@ -26,16 +26,14 @@ _REASONS = {
 
 
 def serving_fields(serving: dict[str, Any] | None) -> dict[str, str]:
-    """Returns the status fields for a region's report. Earlier releases send no report."""
+    """Returns the status fields for an unusual state. Earlier releases send no report."""
     if serving is None:
         return {}
     if serving["state"] == "disabled":
         return {"serves clients": "no, because server.serves_clients is false"}
     since = f" since {format_time(serving['since_ms'])}" if serving["since_ms"] else ""
     if serving["state"] == "serving":
-        return {
-            "serves clients": f"yes, by an override{since}" if serving["is_override"] else "yes"
-        }
+        return {"serves clients": f"by an override{since}"} if serving["is_override"] else {}
     reason = _REASONS.get(serving["reason"], serving["reason"])
     return {
         "serves clients": f"no. The region has been catching up{since}, because {reason}",
@@ -73,7 +71,7 @@ def serve(
     if common.output is Format.JSON:
         print_json(serving)
     else:
-        print_fields(serving_fields(serving))
+        print_fields(serving_fields(serving) or {"serves clients": "yes"})
         print_waits(serving)
         if is_refused:
             typer.echo(

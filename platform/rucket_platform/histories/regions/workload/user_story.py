@@ -65,10 +65,11 @@ class UserStory(Story):
         if self.chance(0.5):
             await self._try_keys(self.random.choice(self.regions))
 
-    async def _list(self, region: str) -> dict[str, str]:
+    async def _list(self, region: str, *, is_judged: bool = True) -> dict[str, str]:
         """Returns the IDs by name. The loser of a conflict has another name, but the same path."""
         call = Call(Kind.GET, "ListUsers", region, self._user, "list")
-        further = [replace(call, subject=it, item=EXISTENCE) for it in self._user_ids]
+        judged_ids = self._user_ids if is_judged else ()
+        further = [replace(call, subject=it, item=EXISTENCE) for it in judged_ids]
         request = iam(call.action, {"PathPrefix": f"/{self.name}/"})
         response = await self.client.send(call, request, further=further)
         members = elements(response.body.decode(), "member")
@@ -94,10 +95,11 @@ class UserStory(Story):
         call.refusals = ("XMinioAdminNoSuchUser",)
         request = replace(minio(call.action, {"accessKey": self._user}), method="DELETE")
         await self.client.send(call, request)
-        after = await self._list(region)
+        after = await self._list(region, is_judged=False)  # The removed user is not known yet.
         user_id = before.pop(self._user, "")
         if call.is_done and user_id and before == after:
             call.kind, call.subject = Kind.SET, user_id
+            await self._list(region)
         elif call.code not in call.refusals or user_id:
             self._forget()
 

@@ -13,6 +13,7 @@ from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
 from rucket.service.geo.membership.gate import gate_of
+from rucket.service.geo.progress.peer_barriers import PeerBarriers
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.state.keys.master_keys import keys_only_on_peers
 
@@ -83,6 +84,7 @@ class HealthChecks:
         self._storage = _SharedCheck(context, "write-health", self._has_storage)
         self._survey = _SharedCheck(context, "maintenance-health", self._is_ok_to_stop)
         self._next_survey_s = 0.0
+        self.peer_barriers = PeerBarriers(context)
 
     async def is_ready(self) -> bool:
         """Returns whether a load balancer should send requests to this node."""

@@ -1,4 +1,4 @@
-"""The health routes, which have the same paths and status codes as MinIO's.
+"""The health routes. All but ``caught-up`` have the same paths and status codes as MinIO's.
 
 Source: MinIO documentation, "Healthcheck API".
 """
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 HEALTH_PREFIX: Final = b"/minio/health/"
 
+_REGION_HEADER: Final = "x-rucket-region"
+_ALL_PEERS: Final = "*"
 _OK: Final = 200
 _NOT_FOUND: Final = 404
 _UNSAFE_TO_STOP: Final = 412
@@ -33,7 +35,10 @@ async def health_response(
     if route == b"ready":
         is_for_node = parse_query(raw_query).get("scope") == "node"
         is_ready = await (checks.is_node_ready() if is_for_node else checks.is_ready())
-        return S3Response(status=_OK if is_ready else _UNAVAILABLE)
+        status = _OK if is_ready else _UNAVAILABLE
+        return S3Response(status, [(_REGION_HEADER, checks.peer_barriers.region)])
+    if route == b"caught-up":
+        return S3Response(await _caught_up_status(checks, parse_query(raw_query).get("from")))
     if route not in (b"cluster", b"cluster/read"):
         return S3Response(status=_NOT_FOUND)
     if not await (checks.can_write() if route == b"cluster" else checks.can_read()):
@@ -41,3 +46,16 @@ async def health_response(
     if parse_query(raw_query).get("maintenance") == "true" and not await checks.can_stop():
         return S3Response(status=_UNSAFE_TO_STOP)
     return S3Response()
+
+
+async def _caught_up_status(checks: HealthChecks, listed: str | None) -> int:
+    """Checks the lag, or that this region has all writes of the comma-separated `listed`."""
+    barriers = checks.peer_barriers
+    names = barriers.peer_names if listed in (None, _ALL_PEERS) else str(listed).split(",")
+    sources = set(names) - {barriers.region}
+    if not sources.issubset(barriers.peer_names):
+        return _NOT_FOUND
+    if not await checks.is_ready():
+        return _UNAVAILABLE
+    check = barriers.has_caught_up() if listed is None else barriers.has_all_writes(sources)
+    return _OK if await check else _UNAVAILABLE

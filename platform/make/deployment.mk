@@ -16,6 +16,14 @@ secrets: .venv/installed ## Save the master keys and all other secrets that a re
 backup: .venv/installed ## Run the scheduled backups now, and wait for them (REGION=eu selects one)
 	@$(RUCKETCTL) backup --stack $(STACK) $(if $(REGION),--region $(REGION))
 
+.PHONY: pin
+pin: .venv/installed ## Move all clients of the endpoint to a region, and keep them there: make pin REGION=us
+	@$(RUCKETCTL) pin --stack $(STACK) --region "$(or $(REGION),$(error Set REGION to the region for the clients))" $(ARGS)
+
+.PHONY: unpin
+unpin: .venv/installed ## Let the endpoint return to its preferred region
+	@$(RUCKETCTL) unpin --stack $(STACK)
+
 .PHONY: env
 env: .venv/installed ## Print the environment for plain pulumi commands, for eval "$(make -s env)"
 	@$(RUCKETCTL) env --stack $(STACK)

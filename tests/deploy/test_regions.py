@@ -78,6 +78,35 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
 
 
 @pytest.mark.slow
+def test_an_operator_moves_the_clients_of_the_endpoint(project: Project) -> None:
+    (port,) = free_ports(1)
+    regions = [_replicating("eu", buckets=[{"name": "photos"}]), _replicating("us")]
+    project.declare({"replicate": True, "endpoint": {"port": port}, "regions": regions})
+    project.run("up")
+    outputs = project.regions()
+    anywhere = s3_client({**outputs["eu"], "endpoints": [f"http://{LOOPBACK}:{port}"]})
+    anywhere.put_object(Bucket="photos", Key="cat.jpg", Body=b"miaow")
+
+    pinned = project.terminal().type("make pin REGION=us").out
+
+    assert "The region has all of their writes" in pinned
+    assert "clients use region us (pinned to us)" in project.run("status").out
+    assert "Choose from: eu, us" in project.run("pin", "--region", "ap", expect=1).err
+    project.kill_node("eu", "eu-1")
+    assert anywhere.get_object(Bucket="photos", Key="cat.jpg")["Body"].read() == b"miaow"
+    refused = project.run("pin", "--region", "eu", expect=1).err
+    assert "region eu is not ready. Its clients still use region us" in refused
+    assert "is not pinned" in project.run("unpin").out
+    assert "waiting to move them: region eu is not ready" in project.run("status", expect=1).out
+    project.run("up")
+    wait_until(
+        lambda: "clients use region eu" in project.run("status").out,
+        timeout_s=WAIT_S_MAX,
+        description="the failback",
+    )
+
+
+@pytest.mark.slow
 def test_only_a_key_that_stops_working_is_reported_as_removed(project):
     shared = {"name": "shared"}
     eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}, shared])

@@ -53,7 +53,7 @@ def front(regions: tuple[RucketProcess, RucketProcess]) -> Iterator[str]:
     near, far = (region.endpoint for region in regions)
     command = (sys.executable, "-m", "rucket_platform.front", "--bind", f"127.0.0.1:{port}")
     choice = ("--region", f"near={near}", "--region", f"far={far}", "--check-interval-s", "0.1")
-    process = subprocess.Popen((*command, *choice))
+    process = subprocess.Popen((*command, *choice, "--return-after-s", "0"))
     try:
         wait_until(
             lambda: probe(endpoint, timeout_s=1) is Health.READY,

@@ -14,8 +14,8 @@ from enum import StrEnum
 from functools import cache
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlencode, urlsplit
 
 from rucket_platform.clients.outbound_proxy import connect_through, proxy_headers
 
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 _LIVE = "/minio/health/live"
 _READY = "/minio/health/ready"
+_CAUGHT_UP = "/minio/health/caught-up"
+_REGION_HEADER = "x-rucket-region"
 
 
 class Health(StrEnum):
@@ -32,6 +34,11 @@ class Health(StrEnum):
     READY = "ready"
     NOT_READY = "not ready"
     UNREACHABLE = "unreachable"
+
+
+class _Response(NamedTuple):
+    status: int | None
+    region: str = ""
 
 
 @cache
@@ -45,10 +52,34 @@ def _unverified_context() -> ssl.SSLContext:
 
 def probe(endpoint: str, *, timeout_s: float, proxy: str | None = None) -> Health:
     """Probe the readiness of `endpoint` once."""
-    status = _send_request(endpoint, _READY, timeout_s, proxy)
+    return probe_region(endpoint, timeout_s=timeout_s, proxy=proxy)[0]
+
+
+def probe_region(
+    endpoint: str, *, timeout_s: float, proxy: str | None = None
+) -> tuple[Health, str]:
+    """Probe the readiness of `endpoint` once, and also return the name of its region.
+
+    The name is empty if the server's release does not report it.
+    """
+    status, region = _send_request(endpoint, _READY, timeout_s, proxy)
     if status is None:
-        return Health.UNREACHABLE
-    return Health.READY if status == HTTPStatus.OK else Health.NOT_READY
+        return Health.UNREACHABLE, ""
+    return Health.READY if status == HTTPStatus.OK else Health.NOT_READY, region
+
+
+def has_all_writes(endpoint: str, sources: Sequence[str], *, timeout_s: float) -> bool | None:
+    """Return whether a region confirms that it has all writes that other regions have acknowledged.
+
+    The result is None if the server cannot tell, because its release is too old or it does not
+    replicate with those regions.
+
+    Args:
+        sources: The names from `probe_region`. An empty name stands for all other regions.
+    """
+    query = urlencode({"from": ",".join(sources) if all(sources) else "*"})
+    status = _send_request(endpoint, f"{_CAUGHT_UP}?{query}", timeout_s).status
+    return None if status == HTTPStatus.NOT_FOUND else status == HTTPStatus.OK
 
 
 def is_node_ready(endpoint: str, *, timeout_s: float) -> bool:
@@ -69,13 +100,13 @@ def first_ready_endpoint(endpoints: Sequence[str], *, timeout_s: float = 2.0) ->
 
 def is_live(endpoint: str, *, timeout_s: float) -> bool:
     """Return whether the process behind `endpoint` passes its liveness check."""
-    return _send_request(endpoint, _LIVE, timeout_s) == HTTPStatus.OK
+    return _send_request(endpoint, _LIVE, timeout_s).status == HTTPStatus.OK
 
 
 def _send_request(
     endpoint: str, path: str, timeout_s: float, proxy: str | None = None
-) -> int | None:
-    """Send a GET request and return the status code, or None if there is no response."""
+) -> _Response:
+    """Send a GET request. The status is None if there is no response."""
     url = urlsplit(endpoint)
     assert url.hostname is not None
     connection = (
@@ -94,8 +125,8 @@ def _send_request(
                 target, headers = f"http://{url.netloc}{target}", proxy_headers(proxy)
         connection.request("GET", target, headers=headers)
         with connection.getresponse() as response:
-            return response.status
+            return _Response(response.status, response.getheader(_REGION_HEADER, ""))
     except (OSError, HTTPException):
-        return None
+        return _Response(None)
     finally:
         connection.close()

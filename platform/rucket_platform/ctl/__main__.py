@@ -27,6 +27,8 @@ _STACK_COMMANDS = {
     "env": "print the environment variables for plain `pulumi`",
     "secrets": "save the master keys and all other secrets that a restore needs",
     "backup": "run the scheduled backups now, and wait for them",
+    "pin": "move all clients of the endpoint to a region, and keep them there",
+    "unpin": "let the endpoint return to its preferred region",
     "rollback": "roll back an upgrade that has not been finalized",
     "finish": "finalize an upgrade, which rules out a rollback",
     "reboot": "reboot the hosts one at a time",

@@ -1,7 +1,8 @@
 """Run a TCP load balancer that provides a single endpoint for all regions of a deployment.
 
-Each connection is forwarded unchanged to a node of the first region that is ready. TLS terminates
-at the nodes.
+All connections are forwarded unchanged to one region. If that region fails, clients move to another
+region. They return to the first region once it has all of their writes. TLS terminates at the
+nodes.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import os
 import resource
 import signal
 import sys
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import uvloop
@@ -23,6 +25,8 @@ from rucket_platform.errors import LoadBalancerError
 from rucket_platform.front.arguments import add_arguments, build_regions
 from rucket_platform.front.health_checks import HealthChecker
 from rucket_platform.front.listener import Listener
+from rucket_platform.front.saved_state import SavedState
+from rucket_platform.front.steering import Steering
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -55,23 +59,29 @@ def _serve(options: argparse.Namespace) -> int:
         options.region, options.bind, options.return_after_s, options.proxy_protocol
     )
     _raise_file_limit(options.clients_max * _FILES_PER_CLIENT + _OTHER_FILES)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        runner.run(_run(regions, options))
+    with (
+        closing(SavedState(options.state_dir)) as saved,
+        asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
+    ):
+        runner.run(_run(regions, saved, options))
     return ExitCode.PASSED
 
 
-async def _run(regions: Regions, options: argparse.Namespace) -> None:
+async def _run(regions: Regions, saved: SavedState, options: argparse.Namespace) -> None:
     loop = asyncio.get_running_loop()
     stop_requested = asyncio.Event()
     for number in _SIGNALS:
         loop.add_signal_handler(number, stop_requested.set)
     listener = Listener(regions, options.clients_max)
     checker = HealthChecker(regions, options.check_interval_s)
-    await checker.check()
+    steering = Steering(regions, listener, saved)
+    await steering.start(checker.check)
     await _open(listener, *options.bind)
     async with asyncio.TaskGroup() as tasks:
         health_checks = tasks.create_task(checker.run())
+        moves = tasks.create_task(steering.run())
         await stop_requested.wait()
+        moves.cancel()
         await listener.close(_SHUTDOWN_GRACE_S)
         health_checks.cancel()
 

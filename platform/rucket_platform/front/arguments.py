@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import argparse
 import math
+import os
+from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from rucket_platform.clients.front_control import DIRECTORY_VARIABLE
 from rucket_platform.command_line import positive_int
 from rucket_platform.errors import LoadBalancerError
 from rucket_platform.front.regions import Node, Region, Regions
@@ -57,9 +60,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--return-after-s",
         metavar="SECONDS",
         type=_duration_s,
-        default=0.0,
-        help="how long a recovered region must stay healthy before clients are routed back to it "
-        "(%(default)g)",
+        help="how long a recovered region must stay healthy before clients return to it (10). With "
+        "this option, clients also return to a region that cannot tell whether it has their "
+        "writes, such as a region of release 0.6.0",
+    )
+    parser.add_argument(
+        "--state-dir",
+        metavar="DIRECTORY",
+        type=Path,
+        default=os.environ.get(DIRECTORY_VARIABLE) or None,
+        help="directory in which to remember the clients' region across restarts. Can also be set "
+        f"with ${DIRECTORY_VARIABLE}",
     )
     parser.add_argument(
         "--clients-max",
@@ -76,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def build_regions(
     declared: Sequence[Region],
     bind: tuple[str, int],
-    return_after_s: float = 0.0,
+    return_after_s: float | None = None,
     proxy_protocol_regions: Sequence[str] = (),
 ) -> Regions:
     """Validate and combine the regions.

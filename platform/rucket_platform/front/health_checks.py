@@ -6,7 +6,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from rucket_platform.clients.health import Health, probe
+from rucket_platform.clients.health import Health, probe_region
 
 if TYPE_CHECKING:
     from rucket_platform.front.regions import Node, Regions
@@ -35,7 +35,7 @@ class HealthChecker:
         self._threads = ThreadPoolExecutor(len(regions.nodes), thread_name_prefix="front-check")
 
     async def check(self) -> None:
-        """Check all nodes once, so that even the first client is routed to the right region."""
+        """Check all nodes once."""
         await asyncio.gather(*(self._probe(node) for node in self._regions.nodes))
         self._regions.report_changes()
 
@@ -65,8 +65,10 @@ class HealthChecker:
 
     async def _probe(self, node: Node) -> Health:
         loop = asyncio.get_running_loop()
-        health = await loop.run_in_executor(
-            self._threads, lambda: probe(node.endpoint, timeout_s=_RESPONSE_TIMEOUT_S)
+        health, s3_region = await loop.run_in_executor(
+            self._threads, lambda: probe_region(node.endpoint, timeout_s=_RESPONSE_TIMEOUT_S)
         )
+        if health is not Health.UNREACHABLE:
+            node.s3_region = s3_region
         node.record_check(is_ready=health is Health.READY)
         return health

@@ -1,4 +1,4 @@
-"""Tracks the health of nodes and selects the node for each new client."""
+"""Tracks the health of nodes, fails over, and selects the node for each new client."""
 
 from __future__ import annotations
 
@@ -20,6 +20,10 @@ _CHECKS_TO_CHANGE_STATE = 2
 A single result may be a transient error.
 """
 
+_PROBATION_S = 10.0
+_DOUBLINGS_MAX = 5
+_STABLE_S = 600.0
+
 _logger = logging.getLogger(__name__)
 
 
@@ -31,6 +35,7 @@ class Node:
         endpoint: The URL that health checks are sent to.
         last_sequence: The sequence number of the node's most recent connection.
         receives_client_addresses: Whether each connection starts with a PROXY protocol header.
+        s3_region: The name of the region, as the node reports it. Release 0.6.0 reports none.
     """
 
     endpoint: str
@@ -40,6 +45,7 @@ class Node:
     last_sequence: int = 0
     is_healthy: bool = False
     receives_client_addresses: bool = False
+    s3_region: str = ""
     # The initial state is only a guess, so the first check alone can change it.
     _opposite_result_count: int = _CHECKS_TO_CHANGE_STATE - 1
 
@@ -67,17 +73,24 @@ class Region:
         was_up: The last state that was logged, or None if no state has been logged yet.
         recovered_s: The time of the region's last recovery. Negative infinity if it has never been
             down.
+        failure_count: How often the region has failed since it last stayed up for `_STABLE_S`.
     """
 
     name: str
     nodes: tuple[Node, ...]
     was_up: bool | None = None
     recovered_s: float = -math.inf
+    failure_count: int = 0
 
     @property
     def is_up(self) -> bool:
         """Whether any node is healthy."""
         return any(node.is_healthy for node in self.nodes)
+
+    @property
+    def s3_region(self) -> str:
+        """The name by which other regions know this region. Empty if no node has reported it."""
+        return next((node.s3_region for node in self.nodes if node.s3_region), "")
 
 
 @dataclass(slots=True)
@@ -85,15 +98,18 @@ class Regions:
     """All regions of a deployment, nearest first.
 
     Attributes:
-        return_after_s: How long a recovered region must stay up before it is preferred again.
-            Until then, the region may lack writes that other regions accepted during the
-            outage.
+        return_after_s: How long a recovered region must stay up before clients return to it, if the
+            operator has chosen that time.
         now_s: A monotonic clock.
+        active: The region that all clients use. None until the first region has been chosen.
+        on_move: The functions to call when `active` has changed.
     """
 
     regions: Sequence[Region]
-    return_after_s: float = 0.0
+    return_after_s: float | None = None
     now_s: Callable[[], float] = time.monotonic
+    active: Region | None = None
+    on_move: list[Callable[[], None]] = field(default_factory=list)
     _sequence: Iterator[int] = field(default_factory=lambda: count(1))
 
     @property
@@ -101,40 +117,67 @@ class Regions:
         """The nodes of all regions."""
         return tuple(node for region in self.regions for node in region.nodes)
 
-    def candidates(self) -> list[Node]:
-        """Return the nodes in order of preference for the next client.
+    def named(self, name: str) -> Region | None:
+        """Return the region with this name, if there is one."""
+        return next((region for region in self.regions if region.name == name), None)
 
-        Healthy nodes come first, ordered by region and then by connection count. Regions that have
-        only just recovered rank behind the other healthy regions. Unhealthy nodes are a last
-        resort, because an error response is more useful to a client than a broken connection.
+    def candidates(self) -> list[Node]:
+        """Return the nodes of the active region in order of preference for the next client.
+
+        Healthy nodes come first, ordered by connection count. Unhealthy nodes are a last resort,
+        because an error response is more useful to a client than a broken connection.
         """
-        cutoff_s = self.now_s() - self.return_after_s
-        ranks = {
-            node: (
-                not node.is_healthy,
-                region.recovered_s > cutoff_s,
-                number,
-                len(node.connections),
-                node.last_sequence,
-            )
-            for number, region in enumerate(self.regions)
-            for node in region.nodes
-        }
-        return sorted(ranks, key=ranks.__getitem__)
+        return sorted(
+            self.active.nodes if self.active else (),
+            key=lambda node: (not node.is_healthy, len(node.connections), node.last_sequence),
+        )
 
     def track_connection(self, node: Node, connection: RelayConnection) -> None:
         """Count a connection before it is established, so that bursts are spread over the nodes."""
         node.connections.add(connection)
         node.last_sequence = next(self._sequence)
 
+    def move_to(self, region: Region) -> None:
+        """Make `region` the active region, whether or not it has the clients' writes."""
+        if region is not self.active:
+            self.active = region
+            for notify in self.on_move:
+                notify()
+
+    def probation_s(self, region: Region) -> float:
+        """Return how long a region must stay up. The time doubles while it keeps failing."""
+        chosen_s = _PROBATION_S if self.return_after_s is None else self.return_after_s
+        if region.failure_count <= 1:
+            return chosen_s
+        doublings = min(region.failure_count - 1, _DOUBLINGS_MAX)
+        return max(chosen_s, _PROBATION_S * (1 << doublings))
+
+    def is_on_probation(self, region: Region) -> bool:
+        """Return whether a region has recovered too recently for clients to return to it."""
+        return self.now_s() - region.recovered_s < self.probation_s(region)
+
     def report_changes(self) -> None:
-        """Log the regions whose state has changed since the last call."""
+        """Log the regions whose state has changed, and fail over if the active region is down."""
         for region in self.regions:
             if region.is_up != region.was_up:
-                if region.is_up and region.was_up is False:
-                    region.recovered_s = self.now_s()
-                region.was_up = region.is_up
-                if region.is_up:
-                    _logger.info("region %s is up", region.name)
-                else:
-                    _logger.warning("region %s is down: none of its nodes is ready", region.name)
+                self._record_change(region)
+        if self.active is None or self.active.is_up:
+            return
+        if healthy := [region for region in self.regions if region.is_up]:
+            # The region that has been up the longest has missed the fewest writes.
+            fallback = min(healthy, key=lambda region: region.recovered_s)
+            _logger.warning(
+                "clients fail over from region %s to region %s", self.active.name, fallback.name
+            )
+            self.move_to(fallback)
+
+    def _record_change(self, region: Region) -> None:
+        if region.is_up:
+            if region.was_up is False:
+                region.recovered_s = self.now_s()
+            _logger.info("region %s is up", region.name)
+        else:
+            was_stable = self.now_s() - region.recovered_s >= _STABLE_S
+            region.failure_count = 1 if was_stable else region.failure_count + 1
+            _logger.warning("region %s is down: none of its nodes is ready", region.name)
+        region.was_up = region.is_up

@@ -68,8 +68,8 @@ class RelayConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Forward the data, or buffer it until the other side is connected."""
         self.last_received_s = self._loop.time()
-        if self._other is not None:
-            self._other.send(data)
+        if self._other is not None and self._may_forward():
+            self._forward(self._other, data)
         else:
             self._buffered.append(data)
             self.pause()
@@ -111,11 +111,16 @@ class RelayConnection(asyncio.Protocol):
             other.reset()
             return
         for data in self._buffered:
-            other.send(data)
+            self._forward(other, data)
         self._buffered.clear()
         if self.received_eof:
             other.send_eof()
         self.resume()
+
+    def leave(self) -> None:
+        """Abort this side without affecting the other side."""
+        self._other = None
+        self.reset()
 
     def addresses(self) -> AddressPair | None:
         """Return the remote and local addresses, or None if the connection has already failed."""
@@ -150,8 +155,14 @@ class RelayConnection(asyncio.Protocol):
 
     def resume(self) -> None:
         """Resume reading."""
-        if not self.received_eof and not self._is_lost:
+        if not (self.received_eof or self._is_lost or self._buffered):
             self._transport.resume_reading()
+
+    def _may_forward(self) -> bool:
+        return True
+
+    def _forward(self, other: RelayConnection, data: bytes) -> None:
+        other.send(data)
 
     def _set_option(self, level: int, option: int, value: int | bytes) -> None:
         self._transport.get_extra_info("socket").setsockopt(level, option, value)

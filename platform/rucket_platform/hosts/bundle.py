@@ -8,6 +8,7 @@ from importlib import resources
 _AGENT = "rucket_platform.hosts.agent"
 _SHARED = (
     "rucket.model.layout",
+    "rucket_platform.clients.front_control",
     "rucket_platform.substrates.data_directories",
     "rucket_platform.substrates.site_files",
 )

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import TYPE_CHECKING
 
+from rucket_platform.clients.front_control import Routing
 from rucket_platform.errors import HostUnreachable
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.layout import LOAD_BALANCER, PROGRAMS
@@ -14,6 +16,7 @@ from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
+    from rucket_platform.clients.front_control import PinRequest
     from rucket_platform.substrates.load_balancer_process import LoadBalancerPlan
 
 _NAME = "front"
@@ -50,6 +53,19 @@ class HostLoadBalancers:
         except HostUnreachable:
             return NodeStatus.UNREACHABLE, None
         return NodeStatus(found.get(_NAME, NodeStatus.DEAD)), None
+
+    def routing(self, plan: LoadBalancerPlan, pin: PinRequest | None = None) -> Routing | None:
+        """See `LoadBalancerProcesses.routing`.
+
+        Raises:
+            SubstrateError: The host is unreachable.
+        """
+        assert plan.host is not None
+        if pin is None:
+            found = call(plan.host, messages.READ_ROUTING, {})["routing"]
+        else:
+            found = call(plan.host, messages.PIN_REGION, {"pin": asdict(pin)})["routing"]
+        return None if found is None else Routing(**found)
 
     def remove(self, plan: LoadBalancerPlan) -> None:
         """Stop and remove the load balancer."""

@@ -64,6 +64,7 @@ _LOAD_BALANCER_MODULES = (
     "errors.py",
     "command_line.py",
     "terminal_text.py",
+    "clients/front_control.py",
     "clients/health.py",
     "clients/outbound_proxy.py",
     "front/*.py",

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
+from rucket_platform.clients.front_control import PinRequest
 from rucket_platform.clients.health import first_ready_endpoint
+from rucket_platform.command_line import positive_int
 from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.hosts.rebooting import reboot
 from rucket_platform.invocation import (
@@ -33,6 +35,7 @@ from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
+from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
 from rucket_platform.stacks.recovery_secrets import (
     collect_secrets,
     erases_master_keys,
@@ -81,6 +84,7 @@ if TYPE_CHECKING:
 _EXIT_FAILED = 1
 _EXIT_INTERRUPTED = 130
 _PIPE_WIDTH = 240
+_PIN_TIMEOUT_S = 60
 
 
 class Commands:
@@ -155,6 +159,18 @@ class Commands:
         if failures:
             raise StackError("\n".join(failures))
         return 0
+
+    def pin(self, request: PinRequest) -> int:
+        """Move the endpoint's clients to a region and keep them there, or remove the pin."""
+        load_balancers = LoadBalancers()
+        endpoints = check_endpoints(self._engine.resources(), load_balancers)
+        for line in pin_endpoints(self._workspace.stack, endpoints, load_balancers, request):
+            _print(line)
+        return 0
+
+    def unpin(self) -> int:
+        """Let the endpoint return to its preferred region."""
+        return self.pin(PinRequest(timeout_s=_PIN_TIMEOUT_S))
 
     def preview(self) -> int:
         """Show what `up` would change, or why it would be refused."""
@@ -276,9 +292,10 @@ class Commands:
         console = Console(file=unescaped(sys.stdout), width=width)
         console.print(status_table(nodes))
         states = [node.status for node in nodes]
-        for endpoint in check_endpoints(resources, LoadBalancers()):
-            states.append(endpoint.status)
-            console.print(f"\nendpoint {endpoint.url} {endpoint.status.value}", highlight=False)
+        endpoints = check_endpoints(resources, LoadBalancers())
+        states += [endpoint.status for endpoint in endpoints]
+        for line in endpoint_lines(self._workspace.stack, endpoints):
+            console.print(line, highlight=False, markup=False)
         monitoring = check_monitoring(resources, MonitoringServices())
         if monitoring is not None:
             states.append(monitoring.status)
@@ -351,13 +368,19 @@ def main(arguments: list[str] | None = None) -> int:
         if options.command == "backup":
             return commands.backup(options.region)
         run = getattr(commands, options.command)
-        return int(run())
+        return int(run(_pin_request(options)) if options.command == "pin" else run())
     except (PlatformError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED
     except KeyboardInterrupt:
         print("interrupted. Run the command again to continue.", file=sys.stderr)  # noqa: T201 -- likewise
         return _EXIT_INTERRUPTED
+
+
+def _pin_request(options: argparse.Namespace) -> PinRequest:
+    if not options.region:
+        raise StackError("--region is empty. Pass the name of a region.")
+    return PinRequest(options.region, options.timeout_s, options.interrupt, options.force)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -379,6 +402,8 @@ def _parser() -> argparse.ArgumentParser:
         "credentials": "print the environment variables for S3 clients",
         "secrets": "save the master keys and all other secrets that a restore needs",
         "backup": "run the scheduled backups now, and wait for them",
+        "pin": "move all clients of the endpoint to a region, and keep them there unless it fails",
+        "unpin": "let the endpoint return to its preferred region",
     }
     for name, description in descriptions.items():
         subparser = commands.add_parser(name, help=description, description=description)
@@ -404,6 +429,8 @@ def _parser() -> argparse.ArgumentParser:
             )
         if name == "backup":
             subparser.add_argument("--region", help="default: all regions that have `backup`")
+        if name == "pin":
+            _add_pin_arguments(subparser)
         if name == "credentials":
             subparser.add_argument(
                 "--region",
@@ -413,6 +440,27 @@ def _parser() -> argparse.ArgumentParser:
             )
             subparser.add_argument("--user", default=None, help="a declared user (default: root)")
     return parser
+
+
+def _add_pin_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--region", required=True, help="the region for the clients")
+    parser.add_argument(
+        "--timeout-s",
+        metavar="SECONDS",
+        type=positive_int,
+        default=_PIN_TIMEOUT_S,
+        help="how long to keep trying (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--interrupt",
+        action="store_true",
+        help="end the requests that do not finish in time, instead of giving up",
+    )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="move the clients even if the region lacks their writes. This implies --interrupt",
+    )
 
 
 def _print(text: str) -> None:

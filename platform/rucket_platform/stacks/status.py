@@ -38,6 +38,8 @@ from rucket_platform.terminal_text import one_line
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from rucket_platform.clients.front_control import Routing
+    from rucket_platform.substrates.load_balancer_process import LoadBalancerPlan
     from rucket_platform.substrates.monitoring_files import MonitoringView
 
 _NODE_TYPE = "rucket:platform:Node"
@@ -72,10 +74,16 @@ class NodeView:
 
 @dataclass(frozen=True, slots=True)
 class EndpointView:
-    """The URL and status of a load balancer."""
+    """The URL and status of a load balancer.
+
+    Attributes:
+        routing: Where it sends its clients. None unless it is running and reports that.
+    """
 
     url: str
     status: NodeStatus
+    plan: LoadBalancerPlan
+    routing: Routing | None
 
 
 def check_nodes(
@@ -109,13 +117,17 @@ def check_endpoints(
     resources: Iterable[Mapping[str, Any]], load_balancers: LoadBalancers
 ) -> tuple[EndpointView, ...]:
     """Check each load balancer instance, whether it runs on this machine or on a host."""
-    found = [entry["outputs"] for entry in resources if entry["type"] == EndpointKind.token]
-    return tuple(
-        EndpointView(
-            str(outputs["endpoint"]), load_balancers.observe(load_balancer_plan(outputs))[0]
-        )
-        for outputs in found
-    )
+    views = []
+    for outputs in (entry["outputs"] for entry in resources if entry["type"] == EndpointKind.token):
+        plan, routing = load_balancer_plan(outputs), None
+        status = load_balancers.observe(plan)[0]
+        if status in (NodeStatus.RUNNING, NodeStatus.NOT_READY):
+            try:
+                routing = load_balancers.routing(plan)
+            except SubstrateError:
+                status = NodeStatus.UNREACHABLE
+        views.append(EndpointView(str(outputs["endpoint"]), status, plan, routing))
+    return tuple(views)
 
 
 def check_canary(resources: Iterable[Mapping[str, Any]]) -> NodeStatus | None:

@@ -1,7 +1,7 @@
 """Runs a deployment's load balancer as a local process.
 
-The load balancer is stateless. The whole configuration is on the command line and contains no
-secrets. The directory holds only the log and the process record.
+The whole configuration is on the command line and contains no secrets. The directory holds the log,
+the process record and the files of `rucket_platform.clients.front_control`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rucket_platform.clients.front_control import read_routing, send_request
 from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.detached_process import DetachedProcess
 from rucket_platform.substrates.node_files import NodeFiles, digest
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
+    from rucket_platform.clients.front_control import PinRequest, Routing
     from rucket_platform.topology import Host
 
 LOAD_BALANCER_COMMAND = (sys.executable, "-m", "rucket_platform.front")
@@ -62,7 +64,8 @@ class LoadBalancerPlan:
         proxy_options = (
             part for name in self.proxy_protocol for part in ("--proxy-protocol", name)
         )
-        return ("--bind", join_address(self.bind, self.port), *regions, *proxy_options)
+        state = ("--state-dir", str(self.directory.absolute())) if self.host is None else ()
+        return (*state, "--bind", join_address(self.bind, self.port), *regions, *proxy_options)
 
 
 class LoadBalancerProcesses:
@@ -112,6 +115,14 @@ class LoadBalancerProcesses:
         if not poll(lambda: _is_listening(plan), timeout_s=_OBSERVE_TIMEOUT_S):
             return NodeStatus.NOT_READY, process.pid
         return NodeStatus.RUNNING, process.pid
+
+    def routing(self, plan: LoadBalancerPlan, pin: PinRequest | None = None) -> Routing | None:
+        """Return where the load balancer sends its clients, or None if it reports nothing.
+
+        With `pin`, the result is the load balancer's answer to that request.
+        """
+        found = read_routing(plan.directory)
+        return found if found is None or pin is None else send_request(plan.directory, pin)
 
     def remove(self, plan: LoadBalancerPlan) -> None:
         """Stop the load balancer and delete its directory."""

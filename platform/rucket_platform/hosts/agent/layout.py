@@ -21,6 +21,7 @@
 
 /etc/rucket-monitoring/      stack (the owner), prometheus/, grafana/
 /etc/rucket-front/           the same for the load balancer
+/var/lib/rucket-front/       the region that the load balancer's clients use
 /etc/rucket-canary/          the same for the canary, whose manifest is in /var/lib/rucket-canary
 /etc/systemd/system/rucket-{prometheus,grafana,front,canary}.service
 ```

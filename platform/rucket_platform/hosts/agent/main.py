@@ -39,6 +39,8 @@ ROUTES = (
     Route(messages.INSTALL_CERTIFICATE, certificates.install_certificate),
     Route(messages.START_SERVICES, services.start),
     Route(messages.OBSERVE_SERVICES, services.observe),
+    Route(messages.READ_ROUTING, services.routing),
+    Route(messages.PIN_REGION, services.routing),
     Route(messages.REMOVE_SERVICES, services.remove),
 )
 

@@ -356,6 +356,22 @@ class RemoveServicesRequest(TypedDict):
     delete_data: bool
 
 
+class RoutingRequest(TypedDict):
+    """A request for the load balancer's report. With `pin`, the report answers that request.
+
+    Attributes:
+        pin: The fields of a `PinRequest`.
+    """
+
+    pin: NotRequired[dict[str, Any]]
+
+
+class RoutingResponse(TypedDict):
+    """The fields of a `Routing`, or None if the load balancer reports nothing."""
+
+    routing: dict[str, Any] | None
+
+
 ServiceStates = dict[str, str]
 """The state of each service by name: `running`, `not ready` or `dead`."""
 
@@ -384,4 +400,6 @@ START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services"
 OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
     "observe_services", is_read_only=True
 )
+READ_ROUTING = Operation[RoutingRequest, RoutingResponse]("read_routing", is_read_only=True)
+PIN_REGION = Operation[RoutingRequest, RoutingResponse]("pin_region")
 REMOVE_SERVICES = Operation[RemoveServicesRequest, Empty]("remove_services")

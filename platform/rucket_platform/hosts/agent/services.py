@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import shutil
 import time
+from dataclasses import asdict
 from pathlib import Path
 
+from rucket_platform.clients import front_control
 from rucket_platform.hosts.agent import containers, layout, server, standby, system
 from rucket_platform.hosts.agent.messages import (
     Empty,
     ObserveServicesRequest,
     Refused,
     RemoveServicesRequest,
+    RoutingRequest,
+    RoutingResponse,
     Service,
     ServiceStates,
     StartServicesRequest,
@@ -32,6 +36,7 @@ RestartSec=5
 [Install]
 WantedBy=multi-user.target
 """
+_FRONT = "rucket-front"
 _SHARES_PORT = "RUCKET_FRONT_SHARES_PORT=1"
 _LOW_PORTS = "AmbientCapabilities=CAP_NET_BIND_SERVICE\n"
 # Docker grants capabilities only to root, who has no other privilege in the container.
@@ -107,6 +112,15 @@ def remove(request: RemoveServicesRequest) -> Empty:
     return {}
 
 
+def routing(request: RoutingRequest) -> RoutingResponse:
+    """Report where the load balancer sends its clients, after passing on a request to pin it."""
+    directory = layout.STATES / _FRONT
+    found = front_control.read_routing(directory)
+    if found is not None and "pin" in request:
+        found = front_control.send_request(directory, front_control.PinRequest(**request["pin"]))
+    return {"routing": None if found is None else asdict(found)}
+
+
 def _is_owner(stack: str, config_root: Path, names: list[str]) -> bool:
     owner = system.read(config_root / "stack")
     if owner is not None:
@@ -180,8 +194,12 @@ def _service_lines(
 ) -> str:
     """Return the `[Service]` lines for running the program as an unprivileged user."""
     lines = f"ExecStart={quote_command([*program, *service['arguments']])}\n"
+    front_state = layout.STATES / _FRONT  # The standby shares it.
+    state_variable = f"{front_control.DIRECTORY_VARIABLE}={front_state}"
     if is_load_balancer and layout.ENGINE is not None:
-        options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT}"
+        options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT} --env={state_variable}"
+        options += f" --volume={front_state}:{front_state}"
+        lines += f"StateDirectory={_FRONT}\n"
         return lines + containers.container_lines(layout.ENGINE, unit, options)
     if service["name"] == "canary" and layout.ENGINE is not None:
         # The state directory belongs to root, who has no capabilities in the container. The empty
@@ -193,7 +211,7 @@ def _service_lines(
     user = f"rucket-{service['name']}"
     lines += f"DynamicUser=yes\nUser={user}\nStateDirectory={user}\n"
     if is_load_balancer:
-        lines += f"Environment={_SHARES_PORT}\n"
+        lines += f"Environment={_SHARES_PORT}\nEnvironment={state_variable}\n"
     return lines + (_LOW_PORTS if service["port"] < layout.LOWEST_UNPRIVILEGED_PORT else "")
 
 

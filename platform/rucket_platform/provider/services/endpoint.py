@@ -17,6 +17,8 @@ from rucket_platform.substrates.substrate import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rucket_platform.clients.front_control import PinRequest, Routing
+
 _Observation = tuple[NodeStatus, int | None]
 
 
@@ -50,6 +52,11 @@ class LoadBalancers(ServiceDispatcher[LoadBalancerPlan, _Observation]):
 
     def __init__(self) -> None:
         super().__init__(LoadBalancerProcesses(), HostLoadBalancers())
+
+    def routing(self, plan: LoadBalancerPlan, pin: PinRequest | None = None) -> Routing | None:
+        """See `LoadBalancerProcesses.routing`."""
+        services = LoadBalancerProcesses() if plan.host is None else HostLoadBalancers()
+        return services.routing(plan, pin)
 
 
 def load_balancer_plan(values: Mapping[str, Any]) -> LoadBalancerPlan:

@@ -36,6 +36,7 @@ class Front:
     def __init__(self, *ports: int, client_count_max: int = 100) -> None:
         nodes = [Node(f"http://{_HOST}:{port}", _HOST, port, is_healthy=True) for port in ports]
         self.regions = Regions([Region(f"region-{node.port}", (node,)) for node in nodes])
+        self.regions.active = self.regions.regions[0]
         self.nodes = nodes
         self.listener = Listener(self.regions, client_count_max)
         (self.port,) = free_ports(1)

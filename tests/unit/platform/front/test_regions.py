@@ -19,39 +19,78 @@ def ports(regions: Regions) -> list[int]:
     return [candidate.port for candidate in regions.candidates()]
 
 
-def test_the_nearest_region_with_a_fit_node_comes_first() -> None:
-    """Nodes that aren't fit are the last resort, the nearest of them first."""
-    near, also_near, far = node(1, is_fit=False), node(2), node(3)
-    regions = Regions((Region("near", (near, also_near)), Region("far", (far,))))
-
-    assert ports(regions) == [2, 3, 1]
-    also_near.mark_unhealthy()
-    assert ports(regions) == [3, 1, 2]
+def started(*regions: Region, **options) -> Regions:
+    found = Regions(regions, active=regions[0], **options)
+    found.report_changes()
+    return found
 
 
-def test_a_region_that_is_just_back_is_left_alone_for_a_while() -> None:
-    """Unless there is no other one; one that was never gone has nothing to catch up on."""
-    now_s = [0.0]
-    near, far = node(1), node(2)
-    regions = Regions((Region("near", (near,)), Region("far", (far,))), 60, lambda: now_s[0])
-
-    regions.report_changes()
-    assert ports(regions) == [1, 2]
-    for near.is_healthy in (False, True):
+def set_health(regions: Regions, changed: Node, *states: str) -> None:
+    for state in states:
+        changed.is_healthy = state == "up"
         regions.report_changes()
-    assert ports(regions) == [2, 1]
-    far.is_healthy = False
-    assert ports(regions) == [1, 2]
-    far.is_healthy = True
-    now_s[0] = 60
 
-    assert ports(regions) == [1, 2]
+
+def test_clients_use_one_region_until_it_has_no_healthy_node() -> None:
+    near, also_near, far = node(1, is_fit=False), node(2), node(3)
+    regions = started(Region("near", (near, also_near)), Region("far", (far,)))
+
+    assert ports(regions) == [2, 1]
+    set_health(regions, also_near, "down")
+    assert ports(regions) == [3]
+
+
+def test_readiness_alone_does_not_bring_clients_back() -> None:
+    near, far = node(1), node(2)
+    regions = started(Region("near", (near,)), Region("far", (far,)))
+
+    set_health(regions, near, "down", "up")
+    assert ports(regions) == [2]
+    set_health(regions, far, "down")
+    assert ports(regions) == [1]
+
+
+def test_clients_stay_in_their_region_while_all_regions_are_down() -> None:
+    near, far = node(1), node(2)
+    regions = started(Region("near", (near,)), Region("far", (far,)))
+
+    set_health(regions, near, "down")
+    set_health(regions, far, "down")
+
+    assert ports(regions) == [2]
+
+
+def test_a_failover_avoids_a_region_that_has_just_returned() -> None:
+    nodes = node(1), node(2), node(3)
+    regions = started(*(Region(str(each.port), (each,)) for each in nodes))
+
+    set_health(regions, nodes[0], "down", "up")
+    set_health(regions, nodes[1], "down")
+
+    assert ports(regions) == [3]
+
+
+def test_the_probation_doubles_while_a_region_keeps_failing() -> None:
+    now_s, near = [0.0], Region("near", (node(1),))
+    regions = started(near, Region("far", (node(2),)), now_s=lambda: now_s[0])
+    assert not regions.is_on_probation(near)
+
+    probations_s = []
+    for uptime_s in (*[30] * 7, 600):
+        now_s[0] += uptime_s
+        set_health(regions, near.nodes[0], "down", "up")
+        probations_s.append(regions.probation_s(near))
+
+    assert probations_s == [10, 20, 40, 80, 160, 320, 320, 10]
+    assert regions.is_on_probation(near)
+    now_s[0] += 10
+    assert not regions.is_on_probation(near)
 
 
 def test_clients_are_spread_over_the_nodes_of_a_region() -> None:
     """Whoever serves fewest is next, also while many connect at once."""
     nodes = (node(1), node(2), node(3))
-    regions = Regions((Region("eu", nodes),))
+    regions = started(Region("eu", nodes))
 
     for number in range(7):
         regions.track_connection(regions.candidates()[0], cast("RelayConnection", number))

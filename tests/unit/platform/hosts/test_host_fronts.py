@@ -59,6 +59,7 @@ def test_a_host_runs_the_front_of_its_release(
     (service,) = request["services"]
     assert (request["operation"], request["place"]) == ("start_services", "/etc/rucket-front")
     assert service["programs"] == [["/opt/rucket/1/bin/rucket-front"]]
+    assert "--state-dir" not in service["arguments"]  # A rollback to 0.6.0 would reject it.
     assert service["health"] == "https://127.0.0.1:443/minio/health/ready"
     assert state["endpoint"] == "https://10.0.0.1:443"
     colleague = inputs(directory="/other", host={"name": "a", "address": "10.0.0.9"})
@@ -105,6 +106,8 @@ def test_a_front_is_a_service_that_may_take_a_low_port(
     unit = (tmp_path / "rucket-front.service").read_text()
     assert f"ExecStart={shlex.join([sys.executable, '--bind', '0.0.0.0:443'])}\n" in unit
     assert right in unit
+    assert f"RUCKET_FRONT_STATE_DIR={tmp_path}/states/rucket-front" in unit
+    assert "StateDirectory=rucket-front\n" in unit
     assert ("DynamicUser=yes\n" in unit) == (engine is None)
     with pytest.raises(Refused, match="already runs the load balancer of stack test"):
         services.start({**request, "stack": "other"})

@@ -51,7 +51,7 @@ def run_distant_scenario(scenario: Scenario, seed: int) -> RunResult:
         seed,
         verdicts,
         events,
-        tuple(map(_attempt, workload.history.calls)),
+        tuple(map(attempt_of, workload.history.calls)),
         logs=logs,
         load_per_core=os.getloadavg()[0] / (os.cpu_count() or 1),
         history=region_history_file(workload.history, workload.schedule),
@@ -75,6 +75,7 @@ async def _run_workload(regions: DistantRegions, plan: Plan) -> Workload:
     return workload
 
 
-def _attempt(call: Call) -> Attempt:
+def attempt_of(call: Call) -> Attempt:
+    """Return the timing and the outcome of a call."""
     error = (call.code or "no response") if call.is_unknown else ""
     return Attempt(call.action, call.started_s, call.ended_s, error)

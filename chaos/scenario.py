@@ -44,6 +44,15 @@ class RegionMode(StrEnum):
     """A cluster whose metadata is in PostgreSQL."""
 
 
+class Move(StrEnum):
+    """The reason why the clients of an endpoint leave their region and return to it."""
+
+    RESTART = "restart"
+    OUTAGE = "outage"
+    RESTORE = "restore"
+    PLANNED = "planned switch"
+
+
 class Fault(Protocol):
     """A failure that can be injected and later cleared."""
 
@@ -212,6 +221,7 @@ class Scenario:
             objects.
         regions: Set if the scenario checks the guarantees between these regions. The workload of
             that checker then replaces `faults`, `load` and `hypothesis`.
+        move: Set if the clients of that checker use one endpoint in front of `regions`.
     """
 
     name: str
@@ -228,6 +238,7 @@ class Scenario:
     ) = None
     rebalance: Rebalance | None = None
     regions: tuple[RegionMode, ...] = ()
+    move: Move | None = None
 
     @property
     def targets_stack(self) -> bool:

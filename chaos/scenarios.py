@@ -28,6 +28,7 @@ from chaos.faults.server_faults import (
 from chaos.scenario import (
     Hypothesis,
     Load,
+    Move,
     PlannedFault,
     Rebalance,
     RegionMode,
@@ -770,6 +771,25 @@ _GUARANTEES = tuple(
     )
 )
 
+_MOVES = tuple(
+    Scenario(
+        f"guarantees-{name}",
+        f"Two regions are 100 ms apart, behind one endpoint. {event} Clients see all of their "
+        "writes, and no request fails.",
+        (),
+        duration_s=duration_s,
+        needs=_NEEDS_REGIONS | {Requirement.FRONT},
+        regions=(RegionMode.SERVER,) * 2,
+        move=move,
+    )
+    for name, move, duration_s, event in (
+        ("restart", Move.RESTART, 30, "The preferred region restarts."),
+        ("outage", Move.OUTAGE, 60, "The preferred region returns to a large backlog."),
+        ("restore", Move.RESTORE, 40, "The preferred region returns from an old snapshot."),
+        ("switch", Move.PLANNED, 20, "An operator moves the clients there and back."),
+    )
+)
+
 SCENARIOS: tuple[Scenario, ...] = (
     *_NETWORK,
     *_PROCESSES,
@@ -779,6 +799,7 @@ SCENARIOS: tuple[Scenario, ...] = (
     *_REBALANCING,
     *_DEPLOYMENT,
     *_GUARANTEES,
+    *_MOVES,
     *_HOSTS,
     *_PODS,
 )

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from botocore.exceptions import BotoCoreError, ClientError
 
 from chaos.distant_execution import run_distant_scenario
+from chaos.endpoint_execution import run_endpoint_scenario
 from chaos.errors import ChaosError
 from chaos.execution import RunResult, run_scenario
 from chaos.faults.host_faults import check_node_name
@@ -113,7 +114,8 @@ class Session:
         duration = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
         if scenario.regions:
             with self._progress.step(scenario.name, typical_duration=duration):
-                return run_distant_scenario(scenario, seed)
+                run = run_distant_scenario if scenario.move is None else run_endpoint_scenario
+                return run(scenario, seed)
         self._may_be_damaged = scenario.targets_stack
         try:
             with (

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 from chaos.scenario import Requirement
 from chaos.stages.server_stage import server_environment
 from chaos.system.group import Group, Links
+from chaos.system.load_balancer import run_load_balancer
 from chaos.system.stage import Stage
-from rucket_platform.child_process import child_process
-from rucket_platform.clients.health import Health, probe
-from rucket_platform.errors import FaultError
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.targets.local_cluster import combined_target
 from rucket_platform.targets.local_deployment import local_deployment
-from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
     from pathlib import Path
 
     from chaos.scenario import Scenario
@@ -29,7 +24,6 @@ if TYPE_CHECKING:
 
 _HOST = "127.0.0.1"
 _REGION_COUNT = 2
-_TIMEOUT_S = 30.0
 
 
 @contextmanager
@@ -65,7 +59,7 @@ def local_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stag
         load_balancer = ""
         if Requirement.FRONT in scenario.needs:
             load_balancer = stack.enter_context(
-                _run_load_balancer([target.endpoint for target in targets])
+                run_load_balancer([target.endpoint for target in targets])
             )
         yield Stage(
             combined_target(targets),
@@ -73,25 +67,3 @@ def local_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stag
             _group=Group(regions, Links(link_proxies)),
             _load_balancer=load_balancer,
         )
-
-
-@contextmanager
-def _run_load_balancer(endpoints: Sequence[str]) -> Iterator[str]:
-    """Run a load balancer for the regions, which are listed nearest first.
-
-    The load balancer connects directly to the servers, because a proxy would accept connections on
-    behalf of a dead server.
-    """
-    (port,) = find_free(_HOST, 1)
-    command = [sys.executable, "-m", "rucket_platform.front", "--bind", f"{_HOST}:{port}"]
-    for number, endpoint in enumerate(endpoints):
-        command += ["--region", f"region-{number + 1}={endpoint}"]
-    endpoint = f"http://{_HOST}:{port}"
-    with child_process(command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
-        _wait_ready(endpoint)
-        yield endpoint
-
-
-def _wait_ready(endpoint: str) -> None:
-    if not poll(lambda: probe(endpoint, timeout_s=1) is Health.READY, timeout_s=_TIMEOUT_S):
-        raise FaultError(f"the load balancer at {endpoint} was not ready within {_TIMEOUT_S:g} s")

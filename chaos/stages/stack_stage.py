@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 _NODE_COUNT_MIN = 3
 _HEALTHY_TIMEOUT_S = 60.0
+_FAILBACK_TIMEOUT_S = 400.0
+"""After several drills, the endpoint waits for minutes before it returns to the region."""
 _PROBE_TIMEOUT_S = 5.0
 
 
@@ -64,7 +66,8 @@ def drill_stage(scenario: Scenario, region: StackRegion) -> Iterator[Stage]:
 
 
 def _await_health(region: StackRegion) -> None:
-    if not poll(lambda: not _health_problem(region), timeout_s=_HEALTHY_TIMEOUT_S) and (
+    timeout_s = _HEALTHY_TIMEOUT_S if region.shared is None else _FAILBACK_TIMEOUT_S
+    if not poll(lambda: not _health_problem(region), timeout_s=timeout_s) and (
         problem := _health_problem(region)
     ):
         raise ChaosError(

@@ -29,7 +29,9 @@ _BUCKET = "photos"
 def regions(tmp_path):
     with ExitStack() as stack:
         found = Regions(tmp_path)
-        found.start(stack)[0].create_bucket(Bucket=_BUCKET)
+        client, _ = found.start(stack)
+        client.create_bucket(Bucket=_BUCKET)
+        client.put_object(Bucket=_BUCKET, Key="old", Body=b"old")
         found.await_same(_BUCKET)
         yield found
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.model.buckets.compatibility import BucketCompatibility, compatibility_of
 from rucket.model.buckets.configurations import ACL, OWNERSHIP
@@ -13,6 +13,7 @@ from rucket.service.admin.bucket_administration import ignore_acls, set_compatib
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, is_home_region
+from rucket.service.geo.sending.reachability import responsive_peers
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.uploads import abort_uploads_before
 from rucket.service.s3.buckets import existing_bucket
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
     from rucket.model.objects.imports import BucketModes, ImportControl, ImportState
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
-
-_HANDSHAKE_TIMEOUT_S: Final = 5.0
 
 
 async def control_import(
@@ -88,15 +87,14 @@ def check_supports_imports(context: ServiceContext) -> None:
 async def _check_regions(context: ServiceContext) -> None:
     """Refuses an import that would stall the replication to a region with an older release."""
     coordinator = coordinator_of(context)
-    for name, peer in () if coordinator is None else coordinator.keys.peers.items():
+    peers = () if coordinator is None else coordinator.keys.peers.values()
+    for peer in responsive_peers(context, peers):
         try:
-            handshake = await peer.call(
-                peer.messages, _HANDSHAKE_TIMEOUT_S, peer.region.handshake, context.settings.region
-            )
+            handshake = await peer.ask(peer.region.handshake, context.settings.region)
         except OperatingError:
             continue  # The replication stream checks the region's version before it sends.
         if handshake.cluster_version < IMPORTS_VERSION:
-            raise _needs_upgrade(f"region {name}")
+            raise _needs_upgrade(f"region {peer.name}")
 
 
 def _needs_upgrade(place: str) -> InvalidBucketState:

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from tests.simulator.scheduler import Scheduler
 
 _TIMEOUT_S = 10.0
+_SILENCE_S = 60.0
 _DELAYS_S = (0.001, 0.02, 0.2)
 _LATE_S_MAX = 5.0
 
@@ -52,6 +53,7 @@ class Ways:
     Attributes:
         regions: by name.
         cut: from where to where nothing arrives.
+        is_silent: whether a cut link drops packets, so that a request fails only after a minute.
         loss_rate: how often a request, or an answer, is lost otherwise.
         late_rate: how often a request that seems lost arrives later, even over a cut link.
         piece_delay_s: the additional time that each piece of a large version takes.
@@ -62,6 +64,7 @@ class Ways:
         self.cut: set[tuple[str, str]] = set()
         self.loss_rate = self.piece_delay_s = 0.0
         self.late_rate = 0.5
+        self.is_silent = False
         self._random = scheduler.random_stream("ways")
         self._network = Process(scheduler, "ways")
         self._tasks = SimulatedTasks(self._network)
@@ -92,6 +95,8 @@ class Ways:
             return
         if request is not None and self._random.random() < self.late_rate:
             self._tasks.spawn(self._arrive_late(target, request), "late request")
+        if self.is_silent:
+            await self._tasks.sleep(_SILENCE_S)
         raise RegionUnreachableError(f"nothing gets from {source} to {target}")
 
     async def _arrive_late(self, target: str, request: HttpRequest) -> None:

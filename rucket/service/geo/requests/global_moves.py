@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError, RegionUnreachableError, ServiceUnavailable
 from rucket.ports.tasks import for_each_concurrently
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Move
     from rucket.service.context import ServiceContext
     from rucket.service.geo.sending.peers import Peer
+
+_COPY_WAIT_S: Final = RESPONSE_TIMEOUT_S + 1.0
+"""Long enough to notice an unresponsive region, for which later copies then do not wait."""
 
 
 async def prepare_global_move(
@@ -38,10 +42,9 @@ async def prepare_global_move(
         region, outgoing = context.settings.region, coordinator.outgoing
         try:
             # A region that lacks the source may still receive it from its unfinished write.
-            delivery = require_replacements(
-                region, context.index, outgoing, peer, [deletion], is_decider=True
-            )
-            await peer.messages.within(TIMEOUT_S, delivery)
+            sender = region, context.index, outgoing
+            delivery = partial(require_replacements, *sender, peer, [deletion], is_decider=True)
+            await peer.wait_while_responsive(lambda: peer.messages.within(TIMEOUT_S, delivery()))
         except RegionUnreachableError:
             return  # Whatever sends the deletion to that region later repeats the check.
         except (OperatingError, TimeoutError) as error:
@@ -73,10 +76,9 @@ async def announce_global_copy(
 
     async def deliver(peer: Peer) -> None:
         with suppress(OperatingError, TimeoutError):
-            delivery = require_replacements(*sender, peer, [deletion])
-            await peer.messages.within(RESPONSE_TIMEOUT_S, delivery)
+            delivery = partial(require_replacements, *sender, peer, [deletion])
+            await peer.wait_while_responsive(lambda: peer.messages.within(_COPY_WAIT_S, delivery()))
 
     # The deletion contacts a region even if its stream is down or paused, so the copy does too.
-    peers = [each for each in coordinator.keys.peers.values() if not each.is_unresponsive]
-    if peers:
-        await for_each_concurrently(context.tasks, peers, deliver, len(peers))
+    peers = list(coordinator.keys.peers.values())
+    await for_each_concurrently(context.tasks, peers, deliver, len(peers))

@@ -11,7 +11,7 @@ from rucket.model.records import NULL_VERSION
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S, StillReplicatingError
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import majority_of, reach_quorum
-from rucket.service.geo.sending.reachability import reachable_peers
+from rucket.service.geo.sending.reachability import reachable_peers, responsive_peers
 from rucket.service.region_support import are_guarantees_in_force
 from rucket.state.versions.object_versions import find_version
 
@@ -78,6 +78,7 @@ class ObjectFetches:
     async def _pull(
         self, peers: Sequence[Peer], needed: int, bucket: BucketInfo, ref: ObjectRef
     ) -> bool:
+        peers = responsive_peers(self._context, peers)
         is_in_transit, running_count = False, len(peers)
 
         async def pull(peer: Peer) -> bool:

@@ -22,6 +22,7 @@ RESPONSE_TIMEOUT_S: Final = 3.0
 
 _PENDING_CALLS_MAX: Final = 4096
 _PROBE_PAUSE_S: Final = 0.5
+_CHECK_AFTER_S: Final = 0.5
 _NEXT_NODE_AFTER_S: Final = 0.7
 _NODES_ASKED_MAX: Final = 4
 _REFUSALS_RETRIED: Final = 2
@@ -69,9 +70,73 @@ class Peer:
             await self.messages.sleep(_REFUSAL_PAUSE_S)
         return await self._ask_once(work, *arguments)
 
-    async def _ask_once(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def wait_while_responsive(
+        self, start: Callable[[], Awaitable[T]], discard: Callable[[T], None] = lambda _: None
+    ) -> T:
+        """Like `ask`, for work that can take long even in a healthy region, such as a read.
+
+        The wait ends early only if the region does not respond to a handshake either.
+
+        Args:
+            start: Begins the work, which must have its own timeout and must be safe to repeat.
+            discard: Releases a result that has arrived too late.
+
+        Raises:
+            RegionUnreachableError: The region is unresponsive. The work may still take effect.
+        """
+        self._check_responsive()
+        self._check_pending_count()
+        result: Promise[T] = self.messages.promise()
+
+        async def run() -> None:
+            try:
+                value = await start()
+            except Exception as error:  # noqa: BLE001 -- raised in the caller
+                result.set_exception(error)
+            else:
+                if result.done():
+                    discard(value)
+                result.set_result(value)
+            finally:
+                self._pending_count -= 1
+
+        def begin() -> None:
+            self._pending_count += 1
+            self.messages.spawn(run(), "call region")
+
+        begin()
+        watch = self.messages.spawn(self._watch(result, begin), "watch region")
+        try:
+            return await result
+        finally:
+            watch.cancel()
+
+    async def _watch(self, result: Promise[T], repeat: Callable[[], None]) -> None:
+        """Fails `result` once the region stops responding to handshakes."""
+        may_repeat = isinstance(self.region, NodeChoice) and self.region.node_count > 1
+        await self.messages.sleep(_CHECK_AFTER_S)
+        while True:
+            try:
+                with suppress(RegionRejectedError):
+                    await self._ask_once(self.region.handshake, "")
+            except RegionUnreachableError as error:
+                result.set_exception(error)
+                return
+            if may_repeat:  # The first attempt may be waiting for a silent node.
+                may_repeat = False
+                repeat()
+            await self.messages.sleep(RESPONSE_TIMEOUT_S)
+
+    def _check_responsive(self) -> None:
         if self.is_unresponsive:
             raise RegionUnreachableError(f"region {self.name} is not responding")
+
+    def _check_pending_count(self) -> None:
+        if self._pending_count >= _PENDING_CALLS_MAX:
+            raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
+
+    async def _ask_once(self, work: Callable[..., T], *arguments: Any) -> T:
+        self._check_responsive()
         try:
             return await self._call_any_node(partial(work, *arguments))
         except RegionUnreachableError as error:
@@ -130,8 +195,7 @@ class Peer:
     def _start(
         self, pool: Tasks, result: Promise[T], work: Callable[[], T], *, reports_errors: bool = True
     ) -> None:
-        if self._pending_count >= _PENDING_CALLS_MAX:
-            raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
+        self._check_pending_count()
 
         async def run() -> None:
             # A thread cannot be cancelled, so a call counts as pending even after its timeout.

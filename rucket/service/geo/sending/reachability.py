@@ -3,6 +3,10 @@
 A peer is *reachable* if it responds within `RESPONSE_TIMEOUT_S`, and is neither paused nor known to
 be unresponsive. The guarantees between regions cover the reachable peers. A request never fails
 because a peer is unreachable, so a region that is cut off keeps working.
+
+Two sources show that a peer is unresponsive. The stream to that peer stores its state, which all
+processes can read, and each process remembers its own timeouts (`Peer.is_unresponsive`). Every call
+that a request can do without consults both sources through this module.
 """
 
 from __future__ import annotations
@@ -17,23 +21,36 @@ from rucket.state.job_controls import PAUSED
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.sending.peers import Peer
 
 T = TypeVar("T")
 
 
+def is_stream_unreachable(snapshot: Snapshot, region: str) -> bool:
+    """Returns whether the stream to a region gets no response. A paused stream cannot tell."""
+    stream = STATE.read(snapshot, STREAM_PREFIX + region)
+    return stream is not None and stream.state == UNREACHABLE and not _is_paused(snapshot)
+
+
+def responsive_peers(context: ServiceContext, peers: Iterable[Peer]) -> list[Peer]:
+    """Returns the peers that are not known to be unresponsive, even while replication is paused."""
+    with context.index.snapshot() as snapshot:
+        return [
+            peer
+            for peer in peers
+            if not peer.is_unresponsive and not is_stream_unreachable(snapshot, peer.name)
+        ]
+
+
 def reachable_peers(context: ServiceContext, peers: Iterable[Peer]) -> list[Peer]:
     """Returns the peers that are worth a call, without contacting any of them."""
-    with context.index.snapshot() as snapshot:
-        if PAUSED[JobName.REGION_REPLICATION].exists(snapshot):
-            return []
-        states = [(peer, STATE.read(snapshot, STREAM_PREFIX + peer.name)) for peer in peers]
-    return [
-        peer
-        for peer, stream in states
-        if not peer.is_unresponsive and (stream is None or stream.state != UNREACHABLE)
-    ]
+    return [] if context.index.read(_is_paused) else responsive_peers(context, peers)
+
+
+def _is_paused(snapshot: Snapshot) -> bool:
+    return PAUSED[JobName.REGION_REPLICATION].exists(snapshot)
 
 
 async def ask_reachable(

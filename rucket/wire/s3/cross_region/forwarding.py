@@ -6,6 +6,8 @@ any other request. A region never forwards a request that it received from anoth
 
 from __future__ import annotations
 
+from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
 
@@ -13,6 +15,7 @@ from rucket.model.errors import RegionRejectedError, RegionUnreachableError, Ser
 from rucket.model.messages.region_messages import FORWARDED_BUCKET_PARAMETER
 from rucket.ports.regions import ForwardedRequest
 from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.sending.reachability import is_stream_unreachable, responsive_peers
 from rucket.wire.s3.exchange import close_chunks
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
 
 _BODY_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
+_READ_METHODS: Final = frozenset({"GET", "HEAD"})
 _CORS_HEADERS: Final = ("access-control-", "vary")
 """The CORS headers that are removed from a forwarded response. This region adds its own CORS
 headers to every response, and browsers reject duplicates.
@@ -65,14 +69,46 @@ async def forward(
     Raises:
         ServiceUnavailable: the region did not respond. It may have executed the request.
     """
-    tasks = _pool(context, region)
+    is_suspect = exchange.method in _READ_METHODS and context.index.read(
+        lambda snapshot: is_stream_unreachable(snapshot, region)
+    )
     try:
-        response = await tasks.run_blocking(
-            context.peer_regions[region].forward, _forwarded_request(exchange, body)
-        )
+        return await _forward(exchange, context, region, body, is_watched=is_suspect)
     except (RegionRejectedError, RegionUnreachableError) as error:
         raise region_unreachable_error(region) from error
-    return _response(tasks, response)
+
+
+async def forward_if_responsive(
+    exchange: Exchange, context: ServiceContext, region: str, body: bytes
+) -> S3Response | None:
+    """Forwards a read that can do without the region. Returns None if the region is unavailable."""
+    coordinator = coordinator_of(context)
+    if coordinator is not None and not responsive_peers(context, [coordinator.keys.peers[region]]):
+        return None
+    try:
+        response = await _forward(exchange, context, region, body, is_watched=True)
+        if response.status != HTTPStatus.SERVICE_UNAVAILABLE:
+            return response
+        await buffer_response(response)
+    except (RegionRejectedError, RegionUnreachableError):
+        pass
+    return None
+
+
+async def _forward(
+    exchange: Exchange, context: ServiceContext, region: str, body: bytes, *, is_watched: bool
+) -> S3Response:
+    tasks, coordinator = _pool(context, region), coordinator_of(context)
+    request = _forwarded_request(exchange, body)
+    send = partial(tasks.run_blocking, context.peer_regions[region].forward, request)
+    if coordinator is None or not is_watched:
+        return _response(tasks, await send())
+    peer = coordinator.keys.peers[region]
+    return _response(tasks, await peer.wait_while_responsive(send, partial(_close, tasks)))
+
+
+def _close(tasks: Tasks, response: ForwardedResponse) -> None:
+    tasks.spawn(tasks.run_blocking(response.close), "close answer")
 
 
 async def forward_stream(exchange: Exchange, context: ServiceContext, region: str) -> S3Response:
@@ -163,4 +199,4 @@ class _ForwardedBody:
 
     async def aclose(self) -> None:
         """Releases the connection, even if the client has disconnected."""
-        self._tasks.spawn(self._tasks.run_blocking(self._upstream.close), "close answer")
+        _close(self._tasks, self._upstream)

@@ -8,6 +8,7 @@
     with Object Lock: delete a version, or change its retention or legal hold
                              push the versions ──> the home region decides ──> pull the result
     part of an upload        the region that created the upload (`upload_routing`)
+    list of uploads          this region and all responsive regions (`merged_uploads`)
     change in place          this region, after it has fetched the newest version from the
                              reachable regions. This includes a copy onto the same key.
     other copies             this region, after it has fetched an object that is missing here
@@ -44,6 +45,7 @@ from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
     buffer_response,
     forward,
+    forward_if_responsive,
     region_unreachable_error,
 )
 from rucket.wire.s3.cross_region.upload_routing import (
@@ -82,6 +84,10 @@ async def execute_in_responsible_region(
 ) -> S3Response:
     """Executes an operation in the responsible region, which is usually this region."""
     may_forward = not exchange.scope.get(IS_FORWARDED)
+    if may_forward and route.name == "ListMultipartUploads":
+        from rucket.wire.s3.cross_region.merged_uploads import list_all_uploads  # noqa: PLC0415 -- only regions load it
+
+        return await list_all_uploads(exchange, request, context, route)
     if may_forward and route.name in UPLOAD_OPERATIONS:
         if regions := await context.index.resolve(regions_of_upload, request, context, route):
             return await respond_from_upload_region(exchange, request, context, route, regions)
@@ -207,10 +213,12 @@ async def _read_from_other_regions(
     for name in regions:
         if name not in context.peer_regions:
             continue
-        with suppress(RegionUnreachableError, S3Error):
-            response = await forward(exchange, context, name, body.raw)
-            if response.status != HTTPStatus.NOT_FOUND:
-                return response
+        response = await forward_if_responsive(exchange, context, name, body.raw)
+        if response is None:
+            continue
+        if response.status != HTTPStatus.NOT_FOUND:
+            return response
+        with suppress(RegionUnreachableError):
             await buffer_response(response)
     return None
 

@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from rucket.service.geo.absence import AbsenceChange
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.service.geo.membership.serving_status import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
@@ -457,7 +458,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ("POST /_cluster/rebalance", "Pauses or resumes rebalancing.", api._SetPaused),
     ],
     "Regions": [
-        ("GET /_geo/status", "Returns the state of replication to each other region.", None),
+        (
+            "GET /_geo/status",
+            (
+                "Returns the state of replication to each other region. With `incoming=true`, the "
+                "other regions are also asked for the changes that they have not sent."
+            ),
+            None,
+        ),
         (
             "POST /_geo/verify",
             (
@@ -517,6 +525,15 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
                 "empty, repeat the request with that value as `after`."
             ),
             conflict_erasure.Erasure,
+        ),
+        (
+            "POST /_geo/away",
+            (
+                "Declares an unavailable region [away](../guides/regions.md#long-outages), or "
+                "cancels that if `away` is false. Returns `away_since_ms`, and up to 1,000 buckets "
+                "whose `homes` you can move."
+            ),
+            AbsenceChange,
         ),
         (
             "GET /_geo/buckets/{name}",

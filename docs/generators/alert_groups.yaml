@@ -149,6 +149,9 @@ rucket-replication:
   RucketRegionBehind:
     summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
     description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
+  RucketOutageFillsDevice:
+    summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} may fill up while another region is unavailable
+    description: The device has {{ $value | humanizePercentage }} free space, and expiry or purging waits for that region. See `rucket geo away --help`.
   RucketRegionsDiffer:
     summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
     description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.

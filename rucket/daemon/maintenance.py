@@ -28,7 +28,7 @@ from rucket.daemon.wiring.build import (
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.jobs import build_jobs
 from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor, start_health_probes
-from rucket.daemon.wiring.regions import connect_regions
+from rucket.daemon.wiring.regions import build_backlog_metrics, connect_regions
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.run_files import JOBS_INTERVAL_S, jobs_file
 from rucket.devices.node_devices import DeviceWatch
@@ -112,6 +112,8 @@ async def main(
         *start_device_monitor(settings, gateway, parts.devices, resources.host),
         *start_health_probes(settings, gateway, resources, cluster),
     ]
+    if regions:
+        tasks.append(spawn(build_backlog_metrics(ports).run(), "region-backlogs"))
     if traces is not None:
         tasks.append(parts.tasks.spawn(traces.run(), "traces"))
     if isinstance(settings.cluster, DiscoveredCluster):

@@ -38,6 +38,7 @@ SUBSYSTEMS: Final = {
     ),
     "regions": (
         "cryptography.x509",
+        "rucket.daemon.telemetry.region_backlogs",
         "rucket.daemon.wiring.refetch",
         "rucket.jobs.regions.history",
         "rucket.jobs.regions.comparison",
@@ -45,7 +46,9 @@ SUBSYSTEMS: Final = {
         "rucket.jobs.regions.restrictions.lane",
         "rucket.net.clients.paced_client",
         "rucket.net.regions.region_client",
+        "rucket.service.geo.absence",
         "rucket.wire.internode.region_server",
+        "rucket.wire.s3.cross_region.merged_uploads",
     ),
     "backup": ("rucket.backup.scheduled_backups", "rucket.jobs.backups"),
     "issuers": ("jwt",),

@@ -9,6 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from rucket.model.messages.backlog_messages import BacklogReport
     from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
     from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
     from rucket.model.messages.key_messages import (
@@ -165,6 +166,13 @@ class PeerRegion(Protocol):
 
     def compare(self, request: CompareRequest) -> CompareReply | None:
         """Sends one query of a comparison.
+
+        Returns None if the peer region's release does not support this request.
+        """
+        ...
+
+    def read_backlog(self) -> BacklogReport | None:
+        """Returns the changes that the peer region has not delivered to this region.
 
         Returns None if the peer region's release does not support this request.
         """

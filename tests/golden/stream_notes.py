@@ -33,8 +33,9 @@ from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
+from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, LaneProgress
+from rucket.service.geo.progress.stream_notes import AWAY, CONFIRMED, OUTDATED, TAKEN_OVER, LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.region_support import (
@@ -162,7 +163,9 @@ def _withheld_version(region):
 
 def _stream_status(region):
     """Returns the stream's state, and the start of its full sync."""
-    return status._poll(region.context.settings, region.index).streams["eu"][1:3]
+    state = status._poll(region.context.settings, region.index).streams["eu"][1]
+    _, full_sync, _, _ = BacklogMeter(region.context)._poll(region.index, "eu")
+    return state, 0 if full_sync is None else full_sync.since_hlc
 
 
 async def _report_sent(region):
@@ -305,6 +308,18 @@ KINDS_OF_NOTES = (
         "targets",
         _report_targets,
         lambda r: watermarks.replicated_to_targets(r.index, "eu"),
+    ),
+    Kind(
+        "geo/eu",
+        "away",
+        lambda r: r.store("geo/eu", AWAY.update(1234)),
+        lambda r: AWAY.read(r.index, "geo/eu"),
+    ),
+    Kind(
+        "geo/eu",
+        "inherited",
+        lambda r: r.store("geo/eu", TAKEN_OVER.update(HLC)),
+        lambda r: TAKEN_OVER.read(r.index, "geo/eu"),
     ),
     Kind(
         "geo/eu",

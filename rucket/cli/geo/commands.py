@@ -18,6 +18,8 @@ from rucket.cli.admin.options import (
     without_none,
 )
 from rucket.cli.command_group import command_group
+from rucket.cli.geo.absence import AWAY_EPILOG, away
+from rucket.cli.geo.backlogs import outgoing_amount, print_backlogs, print_outage
 from rucket.cli.geo.comparison import (
     PREFIX,
     RESOLVE_EPILOG,
@@ -61,12 +63,12 @@ _BUCKET_EPILOG = """\b
 
 @app.command(epilog=_STATUS_EPILOG)
 def status(common: CommonOptions) -> None:
-    """Show the replication backlog and lag from this region to each of the other regions.
+    """Show the replication backlog and lag between this region and each of the other regions.
 
-    Query each region separately to see its outgoing replication. When the column `permissions`
-    shows `current`, your changes to users, keys and policies work in that region.
+    When the column `permissions` shows `current`, your changes to users, keys and policies work in
+    that region.
     """
-    response = common.connect().request("GET", "status", prefix=PREFIX)
+    response = common.connect().request("GET", "status", prefix=PREFIX, query={"incoming": "true"})
     exit_if_json(response, common.output)
     region = response["region"]
     joined = (
@@ -94,15 +96,17 @@ def status(common: CommonOptions) -> None:
         columns: dict[str, Column] = {
             "to region": "name",
             "state": "state",
-            "lag": lambda peer: f"{peer['lag_s']:.1f} s",
+            "lag": lambda peer: outgoing_amount(peer, "age_s", "lag_s"),
             "changes waiting": lambda peer: f"{peer['waiting_records']:,}",
-            "bytes": lambda peer: f"{peer['waiting_bytes']:,}",
+            "bytes": lambda peer: outgoing_amount(peer, "size_bytes", "waiting_bytes"),
             "sent": lambda peer: f"{peer['sent_objects']:,}",
             "last comparison": _last_comparison,
             "permissions": _permissions,
         }
         print_table(response["regions"], columns)
+        print_backlogs(response["regions"])
     for region in response["regions"]:
+        print_outage(region)
         if region["reason"]:
             typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
         elif reason := region.get("comparison", {}).get("reason"):
@@ -260,6 +264,7 @@ def restore(
 
 
 app.command(epilog=ERASE_EPILOG)(erase)
+app.command(epilog=AWAY_EPILOG)(away)
 
 
 @app.command(epilog=_BUCKET_EPILOG)

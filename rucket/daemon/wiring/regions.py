@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.config.settings import Settings
+    from rucket.daemon.telemetry.region_backlogs import RegionBacklogs
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.jobs.regions.comparison import RegionComparison
@@ -214,6 +215,17 @@ def build_opening_jobs(job_ports: JobPorts) -> list[Job]:
         for name, client in resources.connect_regions().items()
     }
     return RegionOpening(job_ports.context, regions).jobs()
+def build_backlog_metrics(job_ports: JobPorts) -> RegionBacklogs:
+    """Builds the sampler of the backlog metrics, with its own threads and connections."""
+    from rucket.daemon.telemetry.region_backlogs import RegionBacklogs
+    from rucket.service.geo.sending.peers import Peer
+
+    resources, peers = job_ports.resources, []
+    for client in resources.connect_regions().values():
+        pool = resources.create_tasks(_SPARE_THREAD_COUNT, is_awaited=False)
+        peers.append(Peer(client, pool, pool, pool))
+    readers = resources.open_index(), resources.open_log()
+    return RegionBacklogs(job_ports.context, peers, *readers, resources.create_tasks(1))
 
 
 def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:

@@ -32,6 +32,7 @@ from rucket.state.commands import (
     Expiration,
 )
 from rucket.state.versions.expirations import (
+    earliest_marker_hlc,
     marker_needs_id,
     rules_digest,
     rules_hold,
@@ -226,17 +227,21 @@ class BucketActions:
         effect = self._effect(due)
         adds_marker = effect.adds_marker
 
-        def check(snapshot: Snapshot) -> tuple[int, bool]:
+        def check(snapshot: Snapshot) -> tuple[int, bool, int]:
             version = cluster_version(snapshot)
             needs_id = adds_marker and marker_needs_id(
                 snapshot, bucket.bucket_id, due.key, bucket.versioning, metadata
             )
-            return version, needs_id
+            marker_hlc = confirmation.hlc if adds_marker else 0
+            if adds_marker and confirmation.away:
+                # Every later write that the absent region has not sent must outrank the marker.
+                earliest_hlc = earliest_marker_hlc(snapshot, bucket.name, due.key, metadata)
+                marker_hlc = min(marker_hlc, earliest_hlc)
+            return version, needs_id, marker_hlc
 
-        version, needs_id = await context.index.look_up(check)
+        version, needs_id, marker_hlc = await context.index.look_up(check)
         expiration, condition = None, DeleteCondition()
         if version >= EXPIRATIONS_VERSION:
-            marker_hlc = confirmation.hlc if adds_marker else 0
             expiration = Expiration(rules, due.examined, marker_hlc, needs_id)
         elif needs_id:
             detail = "a delete marker would replace an older version until the upgrade is finalized"

@@ -5,6 +5,8 @@
     all buckets   this node may lack any change (`rucket.service.geo.recovery.catch_up`)
     one bucket    another region has newer settings for the bucket
     one key       the key differs from another region (`rucket.service.geo.recovery.old_state`)
+
+A region that is away cannot be asked, so only the actions that could bring its data back wait.
 """
 
 from __future__ import annotations
@@ -76,13 +78,29 @@ class BucketHolds:
             if emptied := [each.key for each in effects if each.removes_last_marker]:
                 undelivered = await context.index.query(self._undelivered, emptied, confirmation)
             await self._ask(confirmation, {it.key for it in effects if it.key}, set(undelivered))
+        else:
+            self._asked, self._responses = None, {}
         holds = [
             unconfirmed
             if effect.deletes_data and unconfirmed is not None
             else self._region_hold(effect, undelivered.get(effect.key, ()), confirmation)
             for effect in effects
         ]
+        if confirmation.away:
+            absent = self._absence_holds(effects, confirmation.away[0])
+            holds = [hold or other for hold, other in zip(holds, absent, strict=True)]
         return (self._catch_up.confirmation if self._responses else confirmation), holds
+
+    def _absence_holds(self, effects: Sequence[PlannedAction], region: str) -> list[Hold | None]:
+        bucket, undecided = self._bucket.name, self._catch_up.undecided_holds()
+
+        def hold_on(effect: PlannedAction) -> Hold | None:
+            if not effect.removes_last_marker:
+                return undecided(bucket, effect.key) if effect.key else None
+            detail = f"region {region} is away, and may have a version of {bucket}/{effect.key}"
+            return Hold(HoldReason.REGION_UNAVAILABLE, detail, bucket, effect.key)
+
+        return [hold_on(effect) for effect in effects]
 
     def _undelivered(
         self, snapshot: Snapshot, keys: Sequence[str], confirmation: Confirmation

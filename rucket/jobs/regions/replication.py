@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.jobs.regions.absence_end import AbsenceEnd
 from rucket.jobs.regions.changes import ChangedRows, read_changes
 from rucket.jobs.regions.connection import Connection, StoredProgress
 from rucket.jobs.regions.deletions import DeletionsAhead
@@ -119,6 +120,7 @@ class RegionStream:
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
         self._deletions = DeletionsAhead(ports, self._handshakes)
+        self._absence_end = AbsenceEnd(ports)
         self._moves = MoveOrder(
             ports.gateway.settings.region,
             ports.tasks,
@@ -210,6 +212,7 @@ class RegionStream:
                 await self._refresh_handshake()
             if self._connection.full_sync is None:
                 self._connection.fill(await self._withholding.start_due_sync(self._now_hlc()))
+            await self._absence_end.check()
             self._link.check()
             result = await self._send_next()
         except RegionUnreachableError as error:

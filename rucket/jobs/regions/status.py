@@ -40,7 +40,7 @@ class Phase(enum.Enum):
     FILLING = "filling"
     WAITING = "waiting"
     UNREACHABLE = stream_notes.UNREACHABLE
-    REFUSED = "refused"
+    REFUSED = stream_notes.REFUSED
 
 
 _HEALTHY: Final = {

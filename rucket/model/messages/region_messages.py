@@ -380,7 +380,7 @@ def _compress_if_smaller(data: Buffer) -> bytes | None:
     return compress(data) if len(compress(sample)) < COMPRESSION_RATIO_MAX * len(sample) else None
 
 
-def encode_message(message: Record, compressor: Compressor = _compress_if_smaller) -> bytes:
+def encode_message(message: msgspec.Struct, compressor: Compressor = _compress_if_smaller) -> bytes:
     """Encodes a message for transmission."""
     return b"".join(_pack(_encoder.encode(message), compressor))
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from typing_extensions import override
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
+from rucket.model.messages.backlog_messages import BacklogQuery, BacklogReport
 from rucket.model.messages.comparison_messages import CompareReply
 from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
 from rucket.model.messages.key_messages import KeyReply, WriteDecision
@@ -141,6 +142,10 @@ class RegionClient(PeerRegion, NodeChoice):
     @override
     def compare(self, request: CompareRequest) -> CompareReply | None:
         return self._request_if_supported("/compare", request, CompareReply)
+
+    @override
+    def read_backlog(self) -> BacklogReport | None:
+        return self._request_if_supported("/backlog", BacklogQuery(), BacklogReport)
 
     @override
     def forward(self, request: ForwardedRequest) -> ForwardedResponse:

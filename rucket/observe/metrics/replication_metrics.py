@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Final
+import math
+from typing import TYPE_CHECKING, Final
 
 from rucket.observe.metrics.metric_factory import counter, gauge
+
+if TYPE_CHECKING:
+    from rucket.model.messages.backlog_messages import BacklogReport
 
 LOCAL: Final = "local"
 """The target label for the local server."""
 
+_BUCKET_LAG_S_MIN: Final = 5.0
 _STATES: Final = ("following", "filling", "waiting", "unreachable", "refused")
 
 
@@ -88,6 +93,94 @@ class RegionMetrics:
     def waits(self, region: str) -> None:
         """Records that a change had to wait for the other region's clock."""
         self._waits.labels(region).inc()
+
+
+class BacklogMetrics:
+    """The backlogs between regions, and the effects of an outage. An unknown value is NaN."""
+
+    def __init__(self) -> None:
+        labels = "region", "direction"
+        self._objects = gauge(
+            "rucket_region_backlog_objects",
+            "Object changes that have not arrived in the peer region (outgoing) or in this region "
+            "(incoming). The leader reports the value, which is NaN if it is unknown.",
+            *labels,
+            mode="livemostrecent",
+        )
+        self._bytes = gauge(
+            "rucket_region_backlog_bytes",
+            "Size of the objects in the backlog. NaN if the size is unknown.",
+            *labels,
+            mode="livemostrecent",
+        )
+        self._age = gauge(
+            "rucket_region_backlog_age_seconds",
+            "Age of the oldest change in the backlog. NaN if the age is unknown.",
+            *labels,
+            mode="livemostrecent",
+        )
+        self._exact = gauge(
+            "rucket_region_backlog_exact",
+            "1 if the backlog was counted exactly. 0 if its values are bounds or are unknown.",
+            *labels,
+            mode="livemostrecent",
+        )
+        self._bucket_objects = gauge(
+            "rucket_region_bucket_backlog_objects",
+            "Object changes in the backlog, for the five buckets that lag most. NaN once the "
+            "bucket is no longer among them.",
+            *labels,
+            "bucket",
+            mode="livemostrecent",
+        )
+        self._bucket_bytes = gauge(
+            "rucket_region_bucket_backlog_bytes",
+            "Size of the objects in the backlog, for the five buckets that lag most.",
+            *labels,
+            "bucket",
+            mode="livemostrecent",
+        )
+        self._bucket_age = gauge(
+            "rucket_region_bucket_backlog_age_seconds",
+            "Age of the oldest change in the backlog, for the five buckets that lag most.",
+            *labels,
+            "bucket",
+            mode="livemostrecent",
+        )
+        self._away = gauge(
+            "rucket_region_away", "1 if an operator has declared the peer region away.", "region"
+        )
+        self._held = gauge(
+            "rucket_region_held_buckets",
+            "Buckets whose objects cannot expire, because the peer region is unavailable.",
+            "region",
+        )
+        self._listed: dict[tuple[str, str], set[str]] = {}
+
+    def record_backlog(self, region: str, direction: str, report: BacklogReport) -> None:
+        """Sets the backlog in one direction."""
+        totals = self._objects, self._bytes, self._age
+        for metric, value in zip(
+            totals, (report.objects, report.size_bytes, report.age_s), strict=True
+        ):
+            metric.labels(region, direction).set(math.nan if value is None else value)
+        self._exact.labels(region, direction).set(report.accuracy == "exact")
+        # A series cannot be removed, so a bucket gets none for the usual lag of a healthy link.
+        lagging = {
+            each.bucket: (each.objects, each.size_bytes, each.age_s)
+            for each in report.buckets
+            if each.age_s >= _BUCKET_LAG_S_MIN
+        }
+        by_bucket = self._bucket_objects, self._bucket_bytes, self._bucket_age
+        for bucket in self._listed.get((region, direction), set()) | lagging.keys():
+            for metric, value in zip(by_bucket, lagging.get(bucket, [math.nan] * 3), strict=True):
+                metric.labels(region, direction, bucket).set(value)
+        self._listed[region, direction] = set(lagging)
+
+    def record_outage(self, region: str, held_count: int, *, is_away: bool) -> None:
+        """Sets whether a region is away, and how many buckets cannot expire without it."""
+        self._away.labels(region).set(is_away)
+        self._held.labels(region).set(held_count)
 
 
 class ReplicationMetrics:

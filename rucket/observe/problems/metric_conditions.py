@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.jobs.holds import HoldReason
 from rucket.observe.problems.conditions import (
     UP,
     Condition,
@@ -109,6 +110,21 @@ def free_share_below(limit: float) -> Condition:
 
     free, used = "rucket_storage_device_free_bytes", "rucket_storage_device_used_bytes"
     return Condition(combined(free, used, free_share), f"{free}\n  / ({free} + {used}) < {limit}")
+
+
+def outage_with_free_share_below(limit: float) -> Condition:
+    """Matches each device with little free space, while expiry or purging waits for a region."""
+    low = free_share_below(limit)
+    expiry = above("rucket_region_held_buckets", 0)
+    reasons = HoldReason.REGION_BEHIND, HoldReason.REGION_UNAVAILABLE
+    purging = above("rucket_job_held_seconds", 0, job=("history",), reason=reasons)
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        return low.find(context) if [*expiry.find(context), *purging.find(context)] else ()
+
+    # Prometheus renames the label, because the scrape has its own `job`.
+    held = f"{expiry.promql}\n  or {purging.promql.replace('{job=', '{exported_job=')}"
+    return Condition(find, f"{low.promql}\nand on (region) ({held})")
 
 
 def full_below(limit: float) -> Condition:

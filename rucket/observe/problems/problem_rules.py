@@ -38,6 +38,7 @@ from rucket.observe.problems.metric_conditions import (
     full_below,
     missing_processes,
     notifications_lost_within,
+    outage_with_free_share_below,
     quota_usage_at_least,
     scrub_older_than,
 )
@@ -418,6 +419,14 @@ RULES: Final = (
         above("rucket_replication_lag_seconds", 300, "max by (region, exported_region)"),
         "Replication to region {region} is lagging",
         "If the local region failed permanently, the last {duration} of changes would be lost.",
+    ),
+    Rule(
+        "RucketOutageFillsDevice",
+        _WARNING,
+        5 * _MINUTE,
+        outage_with_free_share_below(0.4),
+        "Device {path} on node {here} may fill up while another region is unavailable",
+        "The device has {percent} free space, and expiry or purging waits for that region.",
     ),
     Rule(
         "RucketRegionsDiffer",

@@ -178,6 +178,7 @@ RUNBOOKS: Final = {
         "Run `rucket admin job list`, which shows what the `lifecycle` job is waiting for.",
         "If a restore was interrupted, run `rucket restore` again.",
         "If the job is waiting for another region, run `rucket geo status` in that region.",
+        "If that region will be down for long, run `rucket geo away REGION`.",
         "If that region is permanently lost, remove it from `geo.regions`.",
     ),
     "RucketDeviceUndrainable": _runbook(
@@ -318,6 +319,12 @@ RUNBOOKS: Final = {
         "Check that the other region is running and reachable, and that the "
         "`region-replication` job is not paused.",
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
+    ),
+    "RucketOutageFillsDevice": _runbook(
+        "regions.md#long-outages",
+        "Run `rucket geo status` to see which region is unavailable, and bring it back if you can.",
+        "Otherwise, run `rucket geo away REGION --move-homes`, read the preview, and add `--yes`.",
+        "If the region is already away, add space. Remove the region if it is permanently lost.",
     ),
     "RucketRegionsDiffer": _runbook(
         "regions.md#results",

@@ -22,7 +22,6 @@ from rucket.service.admin.machine_problems import with_disk_problems
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
-from rucket.service.geo.progress.status import view_regions
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
@@ -163,7 +162,11 @@ async def get_overview(context: GatewayContext) -> Overview:
     for status in fresh:
         for target, lag_s in status.target_lag_s.items():
             lags[target] = max(lag_s, lags.get(target, 0.0))
-    regions = (await view_regions(context)).regions if context.settings.other_regions else ()
+    regions: tuple[OtherRegionView, ...] = ()
+    if context.settings.other_regions:
+        from rucket.service.geo.outage import view_status  # noqa: PLC0415 -- only regions load it
+
+        regions = (await view_status(context, asks_peers=True)).regions
     missing_blobs = sum(each.missing_blobs for each in fresh)
     return Overview(
         region=context.settings.region,

@@ -119,10 +119,17 @@ def expiration_holds(snapshot: Snapshot, command: DeleteObject, hlc: int) -> boo
         return False
     if not expiration.marker_hlc:
         return True
+    earliest_hlc = earliest_marker_hlc(snapshot, command.bucket_name, command.key, current[0])
+    return earliest_hlc <= expiration.marker_hlc <= hlc
+
+
+def earliest_marker_hlc(
+    snapshot: Snapshot, bucket_name: str, key: str, current: ObjectMetadata
+) -> int:
+    """Returns the lowest timestamp with which a delete marker hides `current` in all regions."""
     # Other regions would discard a null marker that is older than the key's tombstone.
-    tombstone = find_tombstone(snapshot, command.bucket_name, command.key)
-    newest_hlc = max(current[0].hlc, 0 if tombstone is None else tombstone.hlc)
-    return newest_hlc < expiration.marker_hlc <= hlc
+    tombstone = find_tombstone(snapshot, bucket_name, key)
+    return max(current.hlc, 0 if tombstone is None else tombstone.hlc) + 1
 
 
 def marker_name(command: DeleteObject, hlc: int) -> VersionName:

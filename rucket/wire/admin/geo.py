@@ -9,7 +9,6 @@ import msgspec
 from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
 from rucket.service.geo.membership import joining, serving_status
-from rucket.service.geo.progress import status
 from rucket.service.geo.requests import bucket_placement, conflict_erasure
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import Deferral, RouteTable
@@ -34,8 +33,11 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
 
 
 @routes.add("GET /_geo/status", "admin:GetRegionStatus")
-async def _status(context: GatewayContext, _request: Request) -> Response:
-    return json_response(await status.view_regions(context))
+async def _status(context: GatewayContext, request: Request) -> Response:
+    from rucket.service.geo import outage  # noqa: PLC0415 -- only regions load it
+
+    asks_peers = request.query_params.get("incoming") == "true"
+    return json_response(await outage.view_status(context, asks_peers=asks_peers))
 
 
 @routes.add("GET /_geo/verify", "admin:GetRegionComparison")
@@ -98,3 +100,11 @@ async def _restore(context: GatewayContext, request: Request) -> Response:
 async def _erase(context: GatewayContext, request: Request) -> Response:
     payload = decode_document(await request.body(), conflict_erasure.Erasure)
     return json_response(await conflict_erasure.erase_conflicts(context, payload))
+
+
+@routes.add("POST /_geo/away", "admin:DeclareRegionAway")
+async def _away(context: GatewayContext, request: Request) -> Response:
+    from rucket.service.geo import absence  # noqa: PLC0415 -- only regions load it
+
+    payload = decode_document(await request.body(), absence.AbsenceChange)
+    return json_response(await absence.change_absence(context, payload))

@@ -51,11 +51,13 @@ from rucket.ports.asgi import (
     TLS_VERSION,
 )
 from rucket.service.bucket_replication.status import replication_watermarks
+from rucket.service.context import GatewayContext
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import claimed_position
 from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
+from rucket.service.geo.progress.backlog import measure_backlog
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
 from rucket.service.geo.receiving.admission import admit_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
@@ -215,6 +217,12 @@ async def _erase_conflicts(request: AdmittedRequest) -> Record:
     return await erase_page(request.context, decode_message(request.body, ErasureRequest))
 
 
+async def _report_backlog(request: AdmittedRequest) -> bytes:
+    if not isinstance(request.context, GatewayContext):
+        raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
+    return encode_message((await measure_backlog(request.context, request.sender)).report)
+
+
 def _coordinator(request: AdmittedRequest) -> RegionCoordinator:
     if (coordinator := coordinator_of(request.context)) is None:
         raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
@@ -230,6 +238,7 @@ ROUTES: Final = (
     Route("POST", "/writes", _commit_write),
     Route("POST", "/compare", _compare),
     Route("POST", "/conflicts", _erase_conflicts),
+    Route("POST", "/backlog", _report_backlog),
 )
 
 

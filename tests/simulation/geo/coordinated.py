@@ -12,6 +12,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from rucket.model.messages.backlog_messages import BacklogQuery, BacklogReport
 from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
 from rucket.model.messages.key_messages import WriteDecision
 from rucket.model.messages.region_messages import (
@@ -98,6 +99,10 @@ class _GatewayLink(Way):
     async def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
         body = await self._post("/conflicts", encode_message(request))
         return None if body is None else decode_message(body, ErasureReply)
+
+    async def read_backlog(self) -> BacklogReport | None:
+        body = await self._post("/backlog", encode_message(BacklogQuery()))
+        return None if body is None else decode_message(body, BacklogReport)
 
     def open_stream(self, request: ForwardedRequest) -> _Forwarded:
         async def send(body: bytes) -> HttpResponse:

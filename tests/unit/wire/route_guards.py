@@ -70,6 +70,7 @@ POST /_geo/resolve                                             admin:ResolveRegi
 POST /_geo/join                                                admin:JoinRegions
 POST /_geo/serve                                               admin:ServeRegion
 GET /_geo/conflicts?bucket=data                                admin:ListConflicts data
+POST /_geo/away                                                admin:DeclareRegionAway
 POST /_geo/conflicts/erase                                     admin:EraseConflicts data
 POST /_geo/conflicts/restore                                   admin:RestoreConflict data
 GET /_geo/buckets/{name}                                       admin:GetBucketPlacement data

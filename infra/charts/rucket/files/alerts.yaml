@@ -404,6 +404,19 @@ groups:
       summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
       description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
       runbook: docs/reference/alerts.md#rucketregionbehind
+  - alert: RucketOutageFillsDevice
+    expr: |-
+      rucket_storage_device_free_bytes
+        / (rucket_storage_device_free_bytes + rucket_storage_device_used_bytes) < 0.4
+      and on (region) (rucket_region_held_buckets > 0
+        or rucket_job_held_seconds{exported_job="history", reason=~"region-behind|region-unavailable"} > 0)
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} may fill up while another region is unavailable
+      description: The device has {{ $value | humanizePercentage }} free space, and expiry or purging waits for that region. See `rucket geo away --help`.
+      runbook: docs/reference/alerts.md#rucketoutagefillsdevice
   - alert: RucketRegionsDiffer
     expr: max by (region, exported_region, kind) (rucket_region_comparison_differences) > 0
     for: 15m

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import enum
-from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.errors import CorruptionError, LogPositionLostError, UnknownFormatError
+from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
@@ -17,6 +16,7 @@ from rucket.service.geo.comparison.reports import PeerComparison, view_peer
 from rucket.service.geo.membership.serving_status import ServingView, view_serving
 from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.progress.stream_notes import (
+    AWAY,
     FULL_SYNC,
     LANE_PROGRESS,
     STATE,
@@ -27,24 +27,17 @@ from rucket.service.geo.progress.stream_notes import (
 from rucket.service.geo.setting_conflicts import list_setting_conflicts
 from rucket.service.region_support import are_guarantees_in_force, regions_without_guarantees
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.changes import changes_of
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.grants.pending_grants import pending_summary
-from rucket.state.rows import CONFLICT, applied_position
+from rucket.state.rows import CONFLICT
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
-    from rucket.model.records import StreamPosition
+    from rucket.model.messages.backlog_messages import BacklogReport
     from rucket.ports.index import ReadSnapshot, Snapshot
-    from rucket.ports.log import LogReader
     from rucket.service.context import GatewayContext, ServiceSettings
 
-_COUNTED_MAX: Final = 10_000
-_READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _CONFLICTS_COUNTED_MAX: Final = 10_000
-_MS_PER_S: Final = 1000
 _WITHHELD: Final = "Some identity records or settings are withheld until that region is upgraded"
 
 
@@ -107,13 +100,17 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         lag_s: The age of the oldest undelivered change. During a full sync, the time since the
             region fell behind.
         waiting_records: The number of undelivered changes.
-        waiting_bytes: The total size of the undelivered objects.
+        waiting_bytes: The total size of the undelivered objects. `outgoing` has its accuracy.
         sent_objects: The number of changes delivered since the stream began.
         clock_ahead_ms: How far the local clock is ahead of the other region's clock.
         pending_versions: The number of versions that could not be delivered and are being retried.
             The lag and the waiting changes include these versions.
         comparison: The last comparison with the region.
         permissions: Whether the changes to identities and bucket settings work in the region.
+        outgoing: The changes that the region has not received from this region.
+        incoming: The changes that this region has not received. None unless they were requested.
+        away_since_ms: When an operator declared the region away. None unless it is away.
+        held_buckets: The number of buckets whose lifecycle rules wait for the region.
     """
 
     name: str
@@ -127,6 +124,10 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     pending_versions: int = 0
     comparison: PeerComparison | None = None
     permissions: PermissionsView | None = None
+    outgoing: BacklogReport | None = None
+    incoming: BacklogReport | None = None
+    away_since_ms: int | None = None
+    held_buckets: int = 0
 
 
 class GuaranteesView(msgspec.Struct, frozen=True):
@@ -179,34 +180,42 @@ class GeoView(msgspec.Struct, frozen=True):
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
-    """Returns the replication status of this region and of each other region."""
-    return await context.tasks.run_blocking(_view, context)
+    """Returns the replication status of this region and of each other region.
 
-
-def _view(context: GatewayContext) -> GeoView:
+    `rucket.service.geo.outage` adds the incoming backlogs and the held buckets.
+    """
     assert context.offloading_index is not None, (
         "every gateway process has an offloading index reader"
     )
-    assert context.open_log is not None, "every gateway process can open the log"
-    index_state = context.offloading_index.read(partial(_poll, context.settings))
-    serving = context.offloading_index.read(
-        partial(view_serving, settings=context.settings, now_ms=context.clock.wall_ms())
+    poll = partial(_poll, context.settings)
+    state = await context.tasks.run_blocking(context.offloading_index.read, poll)
+    regions = [await _describe_region(context, state, name) for name in state.streams]
+    view = partial(view_serving, settings=context.settings, now_ms=context.clock.wall_ms())
+    serving = await context.tasks.run_blocking(context.offloading_index.read, view)
+    return GeoView(
+        context.settings.region,
+        state.is_joined,
+        state.conflict_count,
+        tuple(regions),
+        state.pending_grants,
+        state.guarantees,
+        state.setting_conflict_count,
+        hidden_bytes=state.hidden_bytes,
+        is_conflict_count_exact=state.conflict_count < _CONFLICTS_COUNTED_MAX,
+        serving=serving,
     )
-    with closing(context.open_log()) as log:
-        return msgspec.structs.replace(_describe(context, index_state, log), serving=serving)
 
 
 class _IndexState(NamedTuple):
     """The stream state read from the index.
 
-    `streams` maps each region to its position, its state, the time since which it has needed a
-    full sync (0 if none is needed), and its pending versions.
+    `streams` maps each region to the time since which it has been away, its state, and its pending
+    versions.
     """
 
-    applied: int
     is_joined: bool
     conflict_count: int
-    streams: dict[str, tuple[StreamPosition | None, StreamState, int, PendingBacklog]]
+    streams: dict[str, tuple[int | None, StreamState, PendingBacklog]]
     comparisons: dict[str, PeerComparison]
     permissions: dict[str, PermissionsView]
     pending_grants: int
@@ -222,17 +231,13 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
         comparisons[name] = msgspec.structs.replace(view_peer(snapshot, settings, name), gaps=())
         stream = STREAM_PREFIX + name
         state = STATE.read(snapshot, stream) or StreamState("starting")
-        full_sync = FULL_SYNC.read(snapshot, stream)
-        since_hlc = 0 if full_sync is None else full_sync.since_hlc
         pending = pending_backlog(snapshot, stream)
         is_withheld = WITHHELD.exists(snapshot, stream)
         reasons = state.reason, _WITHHELD if is_withheld else "", _describe_pending(pending)
         state = msgspec.structs.replace(state, reason=". ".join(filter(None, reasons)))
-        streams[name] = stream_position(snapshot, stream), state, since_hlc, pending
+        streams[name] = AWAY.read(snapshot, stream), state, pending
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
-    applied, _ = applied_position(snapshot)
     return _IndexState(
-        applied,
         bool(joined_region_name(snapshot)),
         len(conflicts),
         streams,
@@ -266,67 +271,25 @@ def _describe_pending(pending: PendingBacklog) -> str:
     )
 
 
-def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader) -> GeoView:
-    now_ms = context.clock.wall_ms()
-    regions = []
-    for name, (position, state, sync_since_hlc, pending) in index_state.streams.items():
-        count, size_bytes, since_ms = _measure_backlog(log, position, index_state.applied)
-        found_ms = [since_ms] if count else []
-        found_ms += [physical_ms_of(hlc) for hlc in (sync_since_hlc, pending.oldest_hlc) if hlc]
-        lag_s = max(0.0, (now_ms - min(found_ms, default=now_ms)) / _MS_PER_S)
-        regions.append(
-            OtherRegionView(
-                name,
-                state.state,
-                state.reason,
-                round(lag_s, 3),
-                count + pending.version_count,
-                size_bytes + pending.size_bytes,
-                state.sent_count,
-                state.ahead_ms,
-                pending_versions=pending.version_count,
-                comparison=index_state.comparisons[name],
-                permissions=index_state.permissions[name],
-            )
-        )
-    return GeoView(
-        context.settings.region,
-        index_state.is_joined,
-        index_state.conflict_count,
-        tuple(regions),
-        index_state.pending_grants,
-        index_state.guarantees,
-        index_state.setting_conflict_count,
-        hidden_bytes=index_state.hidden_bytes,
-        is_conflict_count_exact=index_state.conflict_count < _CONFLICTS_COUNTED_MAX,
+async def _describe_region(
+    context: GatewayContext, index_state: _IndexState, name: str
+) -> OtherRegionView:
+    from rucket.service.geo.progress import backlog  # noqa: PLC0415 -- only regions load it
+
+    away_since_ms, state, pending = index_state.streams[name]
+    outgoing, record_count = await backlog.measure_backlog(context, name)
+    return OtherRegionView(
+        name,
+        state.state,
+        state.reason,
+        outgoing.age_s or 0.0,
+        record_count,
+        outgoing.size_bytes or 0,
+        state.sent_count,
+        state.ahead_ms,
+        pending_versions=pending.version_count,
+        comparison=index_state.comparisons[name],
+        permissions=index_state.permissions[name],
+        outgoing=outgoing,
+        away_since_ms=away_since_ms,
     )
-
-
-def _measure_backlog(
-    log: LogReader, position: StreamPosition | None, applied: int
-) -> tuple[int, int, int]:
-    """Returns the number and total size of the undelivered changes, and the time of the oldest.
-
-    Large backlogs are estimated.
-    """
-    if position is None:
-        return 0, 0, 0
-    after = position.sequence_number
-    if applied - after > _COUNTED_MAX:
-        return applied - after, 0, physical_ms_of(position.hlc)
-    count = size_bytes = since_ms = 0
-    while after < applied:
-        try:
-            entries = log.read(after, applied, _READ_SIZE_BYTES_MAX)
-        except LogPositionLostError:
-            return applied - after, 0, physical_ms_of(position.hlc)
-        for entry in entries:
-            command = decode_command(entry.payload)
-            if not changes_of(command, entry.hlc):
-                continue
-            count += 1
-            since_ms = since_ms or physical_ms_of(entry.hlc)
-            if isinstance(command, PutObject | CompleteMultipartUpload):
-                size_bytes += command.metadata.size_bytes
-        after = entries[-1].sequence_number
-    return count, size_bytes, since_ms

@@ -18,6 +18,9 @@ STREAMS: Final = STREAM_PREFIX + "*"
 UNREACHABLE: Final = "unreachable"
 """The state of a stream whose last request got no response."""
 
+REFUSED: Final = "refused"
+"""The state of a stream whose last request was rejected."""
+
 
 class StreamState(Record, frozen=True):
     """The state of a stream, which all nodes of the cluster can read.
@@ -70,6 +73,12 @@ TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
     STREAMS, b"targets", packed(msgpack_decoder(dict[str, int] | None)), {}
 )
 """The other region's last report of its bucket replication (`RegionHandshake.replicated`)."""
+
+AWAY: Final = Note(STREAMS, b"away", unsigned(8), None)
+"""When an operator declared the other region away, in milliseconds. Absent unless it is away."""
+
+TAKEN_OVER: Final = Note(STREAMS, b"inherited", unsigned(8), None)
+"""The received position of a removed region, once its bucket replication has been taken over."""
 
 WITHHELD: Final = Note(STREAMS, b"withheld", unsigned(2), None)
 """The other region's cluster version when entities were first withheld from it."""

@@ -13,6 +13,8 @@ A stream may never reach the barrier, for example because this region's disks ar
 then counts as lagging, and the job relies on what that region reports about each key
 (`rucket.service.geo.recovery.old_state`). Earlier releases cannot respond, so the job waits for
 them.
+
+A region that an operator has declared away is not asked (`rucket.service.geo.absence`).
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from rucket.model.jobs.holds import HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import awaited_regions
+from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import (
     has_reported_progress,
     received_position,
@@ -36,8 +39,9 @@ from rucket.state.commands import MergeAccessKey
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
+    from rucket.model.jobs.holds import Hold
     from rucket.model.messages.region_messages import RegionHandshake
     from rucket.model.records import BucketInfo
     from rucket.ports.regions import PeerRegion
@@ -75,6 +79,7 @@ class Confirmation:
         delivered: For each region, the timestamp up to which all regions have its changes.
         lagging: The regions whose barriers have not arrived.
         reports: The last handshake of each region.
+        away: The regions that were not asked. The other fields say nothing about their changes.
     """
 
     hlc: int = 0
@@ -82,6 +87,7 @@ class Confirmation:
     delivered: dict[str, int] = field(default_factory=dict)
     lagging: tuple[str, ...] = ()
     reports: dict[str, RegionHandshake] = field(default_factory=dict)
+    away: tuple[str, ...] = ()
 
 
 class CatchUp:
@@ -108,9 +114,19 @@ class CatchUp:
         """
         await self._guard.require_peers()
         now_s = self._context.clock.monotonic_s()
-        if self._regions and (self._last.hlc <= after_hlc or now_s >= self._reusable_until_s):
-            self._last = await self._pass_barriers(after_hlc)
+        if not self._regions:
+            return self._last
+        with self._context.index.snapshot() as snapshot:
+            names = (each.name for each in self._regions)
+            away = tuple(name for name in names if AWAY.exists(snapshot, STREAM_PREFIX + name))
+        is_stale = now_s >= self._reusable_until_s or away != self._last.away
+        if self._last.hlc <= after_hlc or is_stale:
+            self._last = await self._pass_barriers(after_hlc, away)
         return self._last
+
+    def undecided_holds(self) -> Callable[[str, str], Hold | None]:
+        """See `OldStateGuard.undecided_holds`."""
+        return self._guard.undecided_holds()
 
     async def differences(
         self, name: str, bucket: BucketInfo, keys: Sequence[str], tombstones_of: Collection[str]
@@ -143,11 +159,12 @@ class CatchUp:
         deadline_ms = self._last.deadline_ms + round(extra_s * _MS_PER_S)
         self._last = replace(self._last, deadline_ms=deadline_ms)
 
-    async def _pass_barriers(self, after_hlc: int) -> Confirmation:
+    async def _pass_barriers(self, after_hlc: int, away: tuple[str, ...]) -> Confirmation:
         clock = self._context.clock
         started_s, pause_s = clock.monotonic_s(), _POLL_S_MIN
         was_lagging = self._last.lagging
-        barriers = [_Barrier(self._context, self._guard, each, after_hlc) for each in self._regions]
+        present = (each for each in self._regions if each.name not in away)
+        barriers = [_Barrier(self._context, self._guard, each, after_hlc) for each in present]
         awaited = barriers
         while awaited:
             slowest = awaited[0].name
@@ -169,7 +186,8 @@ class CatchUp:
             if awaited:
                 await self._context.tasks.sleep(pause_s)
                 pause_s = min(2 * pause_s, _POLL_S_MAX)
-        if any(barrier.is_lagging for barrier in barriers):
+        is_idle = not barriers and self._context.index.read(applied_position)[1] <= after_hlc
+        if is_idle or any(barrier.is_lagging for barrier in barriers):
             # Without an incoming stream, an idle log would never pass `after_hlc`.
             barrier_command = MergeAccessKey(new_commit_id(self._context), "", None, 0)
             await self._context.commits.commit(barrier_command)
@@ -178,7 +196,7 @@ class CatchUp:
         reuse_s = min(max(duration_s, REUSE_S_MIN), REUSE_S_MAX)
         self._reusable_until_s = clock.monotonic_s() + reuse_s
         self._extensible_s = 2 * REUSE_S_MAX
-        return self._confirmation(barriers, reuse_s + COMMIT_S_MAX)
+        return replace(self._confirmation(barriers, reuse_s + COMMIT_S_MAX), away=away)
 
     def _confirmation(self, barriers: Sequence[_Barrier], valid_s: float) -> Confirmation:
         context, local = self._context, self._context.settings.region
@@ -189,11 +207,12 @@ class CatchUp:
         # The log's clock stays ahead of a wall clock that has stepped back.
         now_ms = max(context.clock.wall_ms(), physical_ms_of(applied_hlc))
         return Confirmation(
-            min(applied_hlc, *(barrier.covered_hlc for barrier in barriers)),
+            min([applied_hlc, *(barrier.covered_hlc for barrier in barriers)]),
             now_ms + round(valid_s * _MS_PER_S),
             {
                 source: min(progress.get(target, 0) for target in sent if target != source)
                 for source, progress in sent.items()
+                if barriers
             },
             tuple(barrier.name for barrier in barriers if barrier.is_lagging),
             {barrier.name: barrier.report for barrier in barriers if barrier.report is not None},

@@ -241,8 +241,8 @@ class OldStateGuard:
             raise IncompleteStateError(
                 HoldReason.REGION_UNAVAILABLE,
                 f"region {name} is unavailable and may have changed rules or objects "
-                f"({str(error) or 'timed out'}). Bring the region back, or remove it from "
-                "geo.regions",
+                f"({str(error) or 'timed out'}). Bring the region back, run `rucket geo away "
+                f"{name}`, or remove it from geo.regions",
             ) from error
 
     # --- Single keys

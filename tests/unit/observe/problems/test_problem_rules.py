@@ -73,6 +73,11 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "FragmentsUnfit": [("repair_unfit_blobs", 0, 1)],
     "BlobsLost": [("repair_unrecoverable_blobs", 0, 1)],
     "RegionBehind": [("replication_lag_seconds", 300, 301)],
+    "OutageFillsDevice": [
+        ("region_held_buckets", 0, 1),
+        ("storage_device_free_bytes", 39, 39),
+        ("storage_device_used_bytes", 61, 61),
+    ],
     "RegionsDiffer": [("region_comparison_differences", 0, 1)],
     "RegionDataLost": [("region_lost_versions", 0, 1)],
     "RegionComparisonOverdue": [("region_comparison_timestamp_seconds", _NOW_S - 2 * _DAY_S, 0)],

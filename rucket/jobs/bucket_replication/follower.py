@@ -48,6 +48,10 @@ from rucket.service.bucket_replication.notes import (
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.targets import TargetUnavailableError
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.target_backlogs import (
+    compare_returned_versions,
+    take_over_backlogs,
+)
 from rucket.service.s3.buckets import iter_buckets
 from rucket.state.commands import EndStream, StreamNote
 from rucket.state.rows import applied_position, find_bucket
@@ -172,6 +176,7 @@ class Follower:
         if (
             position != self._committed
         ):  # This is the first step, or another node has been the leader.
+            await take_over_backlogs(self._context)
             buckets = await self._scan_buckets()
             self._sender.lanes.deferred = self._load_deferred_keys()
             self._rule_starts = {each.bucket_id: self._starts_of(each) for each in buckets}
@@ -278,8 +283,10 @@ class Follower:
         self._next_hlc = self._entries[0].hlc
         changes: list[LoggedChange] = []
         entries, self._entries = self._entries, deque()  # After an error, the log is read again.
+        passed = []
         while entries and len(changes) < BATCH_CHANGES_MAX:
             entry = entries.popleft()
+            passed.append(entry)
             self._batch_end = StreamPosition(entry.sequence_number, entry.hlc)
             found = logged_change(entry)
             self._has_changes = self._has_changes or not isinstance(found, PositionNote)
@@ -289,6 +296,9 @@ class Follower:
                     changes.append(found)
             elif isinstance(found, ChangedRules):
                 await self._update_rules(found, entry.hlc)
+        buckets = self._replicated_buckets
+        if notes := compare_returned_versions(self._context, self._sender.name, passed, buckets):
+            await self._commit_progress(None, notes)
         self._entries = entries
         self._batch = Batch(self._sender, changes, may_be_delivered=self._has_taken_over)
 

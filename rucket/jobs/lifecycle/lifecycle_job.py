@@ -54,7 +54,9 @@ from rucket.service.geo.membership.former_peers import record_removal_of_peers
 from rucket.service.geo.recovery.catch_up import CatchUp
 from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.geo.requests.placement import is_home_region
+from rucket.service.geo.target_backlogs import take_over_backlogs
 from rucket.service.s3.buckets import iter_buckets
+from rucket.service.s3.key_history import written_hlc
 from rucket.service.s3.lifecycle_rules import (
     DAY_MS,
     BucketRules,
@@ -212,6 +214,7 @@ class LifecyclePass:
         # it became due is therefore never applied, however long the pass takes.
         self._started_ms = self._context.clock.wall_ms()
         self._catch_up.discard()
+        await take_over_backlogs(self._context)
         buckets = [
             each
             async for each in iter_buckets(self._context)
@@ -318,7 +321,7 @@ class LifecyclePass:
                 listed = RankedVersion(
                     version.key,
                     version.metadata,
-                    None if previous is None else physical_ms_of(previous.metadata.hlc),
+                    None if previous is None else physical_ms_of(written_hlc(previous.metadata)),
                     newer_noncurrent_count,
                     is_only_version=previous is None
                     and (next_version is None or next_version.key != version.key),
@@ -392,7 +395,7 @@ class LifecyclePass:
         """
         if REPLICATION not in bucket.configurations:
             return False
-        region, key_and_metadata = self._context.settings.region, (version.key, version.metadata)
+        key_and_metadata = version.key, version.metadata
         reports = [self._replicated_by(name) for name in self._context.settings.other_regions]
         with self._context.index.snapshot() as snapshot:
             if is_removal and awaits_tag_replication(snapshot, bucket, *key_and_metadata, reports):
@@ -403,8 +406,9 @@ class LifecyclePass:
             return is_removal and awaits_replication_elsewhere(
                 bucket, *key_and_metadata, replicated
             )
+        # This region replicates its own versions, and those of a region that has been removed.
         with self._context.index.snapshot() as snapshot:
-            return awaits_replication(snapshot, bucket, *key_and_metadata, region)
+            return awaits_replication(snapshot, bucket, *key_and_metadata, home)
 
     def _removes(self, rule: LifecycleRule, version: RankedVersion) -> bool:
         """Returns whether a version or delete marker is due to expire under a rule."""

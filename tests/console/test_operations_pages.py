@@ -131,6 +131,8 @@ def test_another_region_is_shown_and_is_never_healthy_while_it_is_down(tmp_path)
         text = _await_text(console, "/operations/status", "Unreachable")
 
     assert "Everything is healthy" not in text
+    assert f"From {far_name} All buckets Unknown Unknown Unknown" in text
+    assert f"To {far_name} shared" in text
 
 
 def test_a_job_row_shows_the_worst_of_its_nodes():

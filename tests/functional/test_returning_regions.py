@@ -58,11 +58,15 @@ def _backed_up_regions(directory):
     return Regions(directory, {EU: {"backup": backup}})
 
 
-def _start_replacement(directory, stack, **settings):
+def _replacement(directory, stack, **settings):
     settings["server"] = {"region": EU, "workers": 1}
     server = RucketProcess(directory / "restored", settings)
     stack.callback(server.kill)
-    return server.start()
+    return server
+
+
+def _start_replacement(directory, stack, **settings):
+    return _replacement(directory, stack, **settings).start()
 
 
 def _restore(directory, stack, regions, **settings):
@@ -170,7 +174,9 @@ def test_a_restored_home_region_expires_no_recovered_object(tmp_path):
         detached = [("regions-unconfigured", "everything")]
         wait_until(lambda: _holds(restored, "lifecycle") == detached, "the rules wait")
         restored.stop()
-        restored = _start_replacement(tmp_path, stack, geo=regions.geo, storage=lifecycle)
+        restored = _replacement(tmp_path, stack, geo=regions.geo, storage=lifecycle)
+        regions.servers[EU] = restored
+        regions.start_closed(EU, stack)
 
         def count_versions(key):
             return len(us.list_object_versions(Bucket="bucket", Prefix=key).get("Versions", ()))
@@ -181,5 +187,6 @@ def test_a_restored_home_region_expires_no_recovered_object(tmp_path):
         assert run_rucket("geo", "verify", "-e", restored.endpoint).returncode == 1
         rucket_output("geo", "resolve", "delete", "bucket", "--yes", "-e", restored.endpoint)
         wait_until(lambda: not _holds(restored, "lifecycle"), "the hold ends")
+        restored.wait_ready()
         for client in (us, regional_client(restored, EU)):
             assert client.get_object(Bucket="bucket", Key="recovered")["Body"].read() == b"x"

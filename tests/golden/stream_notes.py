@@ -35,7 +35,13 @@ from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import AWAY, CONFIRMED, OUTDATED, TAKEN_OVER, LaneProgress
+from rucket.service.geo.progress.stream_notes import (
+    AWAY,
+    CONFIRMED,
+    OUTDATED,
+    TAKEN_OVER,
+    LaneProgress,
+)
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.region_support import (

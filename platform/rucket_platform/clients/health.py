@@ -87,7 +87,7 @@ def is_node_ready(endpoint: str, *, timeout_s: float) -> bool:
 
     Unlike `probe`, this also succeeds while the node's region is catching up.
     """
-    return _send_request(endpoint, f"{_READY}?scope=node", timeout_s) == HTTPStatus.OK
+    return _send_request(endpoint, f"{_READY}?scope=node", timeout_s).status == HTTPStatus.OK
 
 
 def first_ready_endpoint(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:

@@ -215,6 +215,8 @@ def build_opening_jobs(job_ports: JobPorts) -> list[Job]:
         for name, client in resources.connect_regions().items()
     }
     return RegionOpening(job_ports.context, regions).jobs()
+
+
 def build_backlog_metrics(job_ports: JobPorts) -> RegionBacklogs:
     """Builds the sampler of the backlog metrics, with its own threads and connections."""
     from rucket.daemon.telemetry.region_backlogs import RegionBacklogs

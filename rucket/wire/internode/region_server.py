@@ -56,8 +56,8 @@ from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import claimed_position
-from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.backlog import measure_backlog
+from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
 from rucket.service.geo.receiving.admission import admit_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges

@@ -61,10 +61,9 @@ class HostLoadBalancers:
             SubstrateError: The host is unreachable.
         """
         assert plan.host is not None
-        if pin is None:
-            found = call(plan.host, messages.READ_ROUTING, {})["routing"]
-        else:
-            found = call(plan.host, messages.PIN_REGION, {"pin": asdict(pin)})["routing"]
+        request: messages.RoutingRequest = {} if pin is None else {"pin": asdict(pin)}
+        operation = messages.READ_ROUTING if pin is None else messages.PIN_REGION
+        found = call(plan.host, operation, request)["routing"]
         return None if found is None else Routing(**found)
 
     def remove(self, plan: LoadBalancerPlan) -> None:

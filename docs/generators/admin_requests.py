@@ -6,8 +6,8 @@ import msgspec
 
 from rucket.service.geo.absence import AbsenceChange
 from rucket.service.geo.comparison.reports import ResolveRequest
-from rucket.service.geo.membership.serving_status import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
+from rucket.service.geo.serving.serving_status import ServeRequest
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck

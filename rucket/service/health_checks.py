@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
-from rucket.service.geo.membership.gate import gate_of
-from rucket.service.geo.progress.peer_barriers import PeerBarriers
+from rucket.service.geo.requests.peer_barriers import PeerBarriers
+from rucket.service.geo.serving.gate import gate_of
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.state.keys.master_keys import keys_only_on_peers
 

@@ -40,9 +40,9 @@ from rucket.ports.asgi import (
     ClientGoneError,
     Fallback,
 )
-from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.service.geo.requests.setting_changes import one_change
+from rucket.service.geo.serving.gate import gate_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version

@@ -141,6 +141,7 @@ def test_a_region_returns_with_old_state_as_the_manual_shows(tmp_path):
                 "rucket geo verify", returning, exit_code=1, repeats=True, varying=counters
             )
             assert not returning.is_ready()
+            assert regions.geo_command(EU, "status")["serving"]["reason"] == "restored"
             procedure.run("rucket geo resolve", returning, repeats=True, varying=counters)
 
         returning.wait_ready()

@@ -19,8 +19,7 @@ from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.errors import InvalidArgument, InvalidRequest, OperatingError
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import store_notes
-from rucket.service.geo.membership.closing import outdated_note
-from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX, outdated_note
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import majority_of
@@ -83,7 +82,9 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
         await _check_absence(context, peers[change.region])
         if not change.dry_run:
             since_ms = context.clock.wall_ms()
-            await store_notes(context, stream, AWAY.update(since_ms), outdated_note(context))
+            await store_notes(
+                context, stream, AWAY.update(since_ms), outdated_note(context.clock.wall_ms())
+            )
     elif not change.away and not change.dry_run:
         # Objects may have expired in the meantime, so the region must still catch up.
         await store_notes(context, stream, AWAY.deletion())

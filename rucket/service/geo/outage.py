@@ -14,6 +14,7 @@ from rucket.service.geo.progress.stream_notes import AWAY, REFUSED, STATE, STREA
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of
 from rucket.service.geo.sending.reachability import is_stream_unreachable, responsive_peers
+from rucket.service.geo.serving.serving_status import view_serving
 from rucket.service.s3.buckets import iter_buckets
 
 if TYPE_CHECKING:
@@ -45,7 +46,8 @@ async def view_status(context: GatewayContext, *, asks_peers: bool) -> GeoView:
         regions = [await each for each in running]
     else:
         regions = [await complete(each) for each in view.regions]
-    return msgspec.structs.replace(view, regions=tuple(regions))
+    serving = await context.index.query(view_serving, context.settings, context.clock.wall_ms())
+    return msgspec.structs.replace(view, regions=tuple(regions), serving=serving)
 
 
 async def incoming_backlog(context: ServiceContext, peer: Peer | None) -> BacklogReport:

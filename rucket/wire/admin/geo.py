@@ -8,8 +8,9 @@ import msgspec
 
 from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
-from rucket.service.geo.membership import joining, serving_status
+from rucket.service.geo.membership import joining
 from rucket.service.geo.requests import bucket_placement, conflict_erasure
+from rucket.service.geo.serving import serving_status
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import Deferral, RouteTable
 

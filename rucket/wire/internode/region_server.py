@@ -53,7 +53,6 @@ from rucket.ports.asgi import (
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.context import GatewayContext
 from rucket.service.geo.comparison.responder import respond_to_comparison
-from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import claimed_position
 from rucket.service.geo.progress.backlog import measure_backlog
@@ -64,6 +63,7 @@ from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.requests.conflict_erasure import erase_page
 from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.serving.gate import gate_of
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version

@@ -24,7 +24,7 @@ from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
 from rucket.service.authorization.admin_actions import is_in_root_account, require_network
 from rucket.service.authorization.decision import Decision, Reason
 from rucket.service.context import signing_regions
-from rucket.service.geo.membership.gate import gate_of
+from rucket.service.geo.serving.gate import gate_of
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.minio import payload_encryption
 from rucket.service.minio.key_derivation_queue import KeyDerivationQueue

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, cast
 import msgspec
 
 from rucket.ports.asgi import Fallback
-from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.requests.placement import is_read_here_first
+from rucket.service.geo.serving.gate import gate_of
 from rucket.state.rows import find_bucket
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request

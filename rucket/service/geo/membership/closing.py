@@ -15,12 +15,13 @@ it against its own current state.
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import CorruptionError, LogPositionLostError
-from rucket.model.hlc import LOGICAL_BITS
 from rucket.service.commits import store_notes
 from rucket.service.geo.progress.stream_notes import OUTDATED, STREAM_PREFIX
+from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.regions.serving import (
     CLOSURE,
     FIRST_DEPLOYMENT,
@@ -73,11 +74,6 @@ def report_in(handshake: RegionHandshake, local_region: str) -> PeerReport:
     )
 
 
-def outdated_note(context: ServiceContext) -> StreamNote:
-    """Builds the note of a peer's stream that makes the peer catch up when it returns."""
-    return OUTDATED.update(context.clock.wall_ms() << LOGICAL_BITS)
-
-
 def is_reused(log: LogReader, position: StreamPosition) -> bool:
     """Returns whether a later record has taken the number of an applied position. Blocks."""
     try:
@@ -117,7 +113,10 @@ async def check_report(
         opening = Opening(closure.reason, 0, closure.claimed_hlc)
         await store_notes(context, STREAM, OPENING.update(opening))
     else:
-        await close_region(context, Reason(closure.reason), closure.claimed_hlc)
+        # A peer can report the loss before a restored region has joined.
+        is_restored = context.index.read(partial(may_rejoin, now_ms=context.clock.wall_ms()))
+        reason = Reason.RESTORED if is_restored else Reason(closure.reason)
+        await close_region(context, reason, closure.claimed_hlc)
 
 
 async def _find_closure(

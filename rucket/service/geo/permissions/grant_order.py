@@ -17,12 +17,12 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison import notes as comparison_notes
-from rucket.service.geo.membership.closing import outdated_note
 from rucket.service.geo.permissions.restored_region import NO_PROGRESS, awaits_backfill
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
     STREAM_PREFIX,
+    outdated_note,
 )
 from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.dependencies import awaited_position, regions_behind
@@ -264,7 +264,7 @@ async def forget_removed_regions(context: ServiceContext) -> None:
     for name, progress in context.index.read(reported_progress).items():
         if name not in settings.other_regions:
             await _record_loss(context, name, progress)
-            await store_notes(context, STREAM_PREFIX + name, outdated_note(context))
+            await store_notes(context, STREAM_PREFIX + name, outdated_note(context.clock.wall_ms()))
             await store_notes(context, PROGRESS.stream, PROGRESS[name].deletion())
 
 

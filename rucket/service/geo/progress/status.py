@@ -11,9 +11,9 @@ import msgspec
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
+from rucket.model.messages.serving_messages import ServingView  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
-from rucket.service.geo.membership.serving_status import ServingView, view_serving
 from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
@@ -190,8 +190,6 @@ async def view_regions(context: GatewayContext) -> GeoView:
     poll = partial(_poll, context.settings)
     state = await context.tasks.run_blocking(context.offloading_index.read, poll)
     regions = [await _describe_region(context, state, name) for name in state.streams]
-    view = partial(view_serving, settings=context.settings, now_ms=context.clock.wall_ms())
-    serving = await context.tasks.run_blocking(context.offloading_index.read, view)
     return GeoView(
         context.settings.region,
         state.is_joined,
@@ -202,7 +200,6 @@ async def view_regions(context: GatewayContext) -> GeoView:
         state.setting_conflict_count,
         hidden_bytes=state.hidden_bytes,
         is_conflict_count_exact=state.conflict_count < _CONFLICTS_COUNTED_MAX,
-        serving=serving,
     )
 
 

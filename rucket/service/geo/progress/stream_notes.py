@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.grant_order import PendingSummary  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import Hlc, Record, StreamPosition
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.region_support import REGION_STREAM_PREFIX
 from rucket.state.notes import RAW, Note, packed, unsigned
+
+if TYPE_CHECKING:
+    from rucket.state.commands import StreamNote
 
 STREAM_PREFIX: Final = REGION_STREAM_PREFIX
 STREAMS: Final = STREAM_PREFIX + "*"
@@ -91,3 +95,8 @@ CONFIRMED: Final = Note(STREAMS, b"confirmed", unsigned(8), 0)
 
 BACKFILLED: Final = Note(STREAMS, b"backfilled", RAW, None)
 """Exists in a restored region once the other region's first full sync has ended."""
+
+
+def outdated_note(now_ms: int) -> StreamNote:
+    """Builds the note of a peer's stream that makes the peer catch up when it returns."""
+    return OUTDATED.update(now_ms << LOGICAL_BITS)

@@ -33,7 +33,6 @@ from rucket.model.messages.region_messages import SentVersion
 from rucket.model.records import Content, VersionName
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.membership.gate import gate_of
 from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.expiry_cancellation import confirm_tags_at_home
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
@@ -44,6 +43,7 @@ from rucket.service.geo.requests.setting_changes import SettingChanges, changes_
 from rucket.service.geo.sending.delivery import TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.sending.piece_sending import send_pieces
+from rucket.service.geo.serving.gate import gate_of
 from rucket.service.notifications.origins import EVENT_ORIGIN
 from rucket.service.s3.ingest import discard
 from rucket.state.changes import RemovalChange

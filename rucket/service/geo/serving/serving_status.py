@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import enum
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.model.errors import InvalidRequest
+from rucket.model.messages.serving_messages import ServingState, ServingView
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import store_notes
@@ -24,36 +24,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
 
 _NEEDED_JOBS: Final = (JobName.REGION_REPLICATION, JobName.REGION_COMPARISON)
-
-
-@enum.unique
-class ServingState(enum.StrEnum):
-    """Whether a region serves clients."""
-
-    SERVING = "serving"
-    CATCHING_UP = "catching-up"
-    DISABLED = "disabled"
-    """The setting ``server.serves_clients`` is false."""
-
-
-class ServingView(msgspec.Struct, frozen=True):
-    """Whether this region serves clients.
-
-    Attributes:
-        reason: The `Reason` for the current or last catch-up. Empty if there was none.
-        since_ms: When the state began, or 0 if that is unknown.
-        is_override: Whether an operator has ended the last catch-up early.
-        waits: What the catch-up waits for. Each text can follow the word "because".
-        version_count, size_bytes: The object versions that are here so far, during a catch-up.
-    """
-
-    state: ServingState
-    reason: str = ""
-    since_ms: int = 0
-    is_override: bool = False
-    waits: tuple[str, ...] = ()
-    version_count: int | None = None
-    size_bytes: int | None = None
 
 
 class ServeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -1,0 +1,1 @@
+"""Decides whether this region serves clients, and reports that to operators."""

@@ -126,7 +126,7 @@ spec:
         {{- toYaml .Values.livenessProbe | nindent 8 }}
       readinessProbe:
         # A region that is catching up needs its Services for replication and administration. Its clients get 503.
-        httpGet: {path: "/minio/health/ready{{ if .Values.geo.regions }}?scope=node{{ end }}", port: s3, scheme: {{ upper $scheme }}}
+        httpGet: {path: "/minio/health/ready{{ if or .Values.geo.regions (not (dig "server" "serves_clients" true (.Values.settings | default dict))) }}?scope=node{{ end }}", port: s3, scheme: {{ upper $scheme }}}
         {{- toYaml .Values.readinessProbe | nindent 8 }}
       {{- with .Values.resources }}
       resources: {{- toYaml . | nindent 8 }}

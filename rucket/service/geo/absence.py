@@ -19,6 +19,7 @@ from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.errors import InvalidArgument, InvalidRequest, OperatingError
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import store_notes
+from rucket.service.geo.membership.joining import current_closure
 from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX, outdated_note
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, placement_of
@@ -68,7 +69,8 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
 
     Raises:
         InvalidArgument: The region is not a peer.
-        InvalidRequest: The region responds, or a region runs an earlier release.
+        InvalidRequest: The region responds, this region is catching up, or a region runs an earlier
+            release.
     """
     coordinator, stream = coordinator_of(context), STREAM_PREFIX + change.region
     peers = {} if coordinator is None else coordinator.keys.peers
@@ -98,6 +100,12 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
 
 
 async def _check_absence(context: ServiceContext, peer: Peer) -> None:
+    if current_closure(context) is not None:
+        raise InvalidRequest(
+            f"Region {context.settings.region} is catching up, so it may have lifecycle rules that "
+            f"were removed long ago. Bring region {peer.name} back. If that region is lost, check "
+            "the rules, run `rucket geo serve --yes`, and repeat this command."
+        )
     with context.index.snapshot() as snapshot:
         if not are_guarantees_in_force(snapshot, context.settings.other_regions):
             raise InvalidRequest(

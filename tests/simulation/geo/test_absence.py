@@ -1,13 +1,16 @@
 """Lifecycle rules run while a region is declared away, and that region's return loses nothing."""
 
 import json
+from contextlib import suppress
 
 import pytest
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.observe.metrics.job_metrics import LifecycleMetrics
+from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED
 from rucket.service.geo.recovery.old_state import IncompleteStateError
+from rucket.state.regions.serving import Reason
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 from tests.simulation.geo.ways import TasksWithWays, Way
 from tests.simulator.process import Process
@@ -171,5 +174,45 @@ def test_an_absence_does_not_give_a_global_bucket_a_majority():
         assert (view["homes"], view["blocked_count"]) == ([], 1)
         response = await regions.send("eu", "PUT /state/lock", "eu", {"if-none-match": "*"})
         assert response.status == 503
+
+    run_coordinated(story)
+
+
+async def remove_rule_without_eu(regions):
+    """Leaves eu with a due object, and with a rule that us has removed."""
+    await regions.do("eu", "PUT /logs")
+    await regions.do("eu", "PUT /logs/key", "data")
+    await set_rule(regions, EXPIRY)
+    cut_off(regions, "us")
+    await regions.do("us", "DELETE /logs?lifecycle=")
+    await regions.tasks.sleep(2)
+
+
+def test_a_declaration_from_old_state_does_not_apply_to_a_region_that_responds():
+    async def story(regions):
+        await remove_rule_without_eu(regions)
+        await declare(regions)
+        regions.links.cut.clear()  # As after a restore, the stream has not reached that region yet.
+
+        with suppress(IncompleteStateError):
+            await lifecycle_of_eu(regions).run()
+
+        await regions.converge()
+        assert await read_everywhere(regions, "/logs/key") == {b"data"}
+
+    run_coordinated(story)
+
+
+def test_a_region_that_is_catching_up_neither_makes_nor_uses_a_declaration():
+    async def story(regions):
+        await remove_rule_without_eu(regions)
+        await declare(regions)
+        context = regions.regions["eu"].gateway_of_clients()
+        await context.tasks.spawn(close_region(context, Reason.ROLLED_BACK), "close")
+
+        with pytest.raises(IncompleteStateError):
+            await lifecycle_of_eu(regions).run()
+        assert (await declare(regions, away=False))["away_since_ms"] is None
+        assert await declare(regions) == 400
 
     run_coordinated(story)

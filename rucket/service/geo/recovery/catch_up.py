@@ -14,7 +14,9 @@ then counts as lagging, and the job relies on what that region reports about eac
 (`rucket.service.geo.recovery.old_state`). Earlier releases cannot respond, so the job waits for
 them.
 
-A region that an operator has declared away is not asked (`rucket.service.geo.absence`).
+The job does not wait for a region that an operator has declared away (`rucket.service.geo.absence`).
+The declaration itself may come from old state. It therefore counts only while this region serves
+clients, and only after the other region has failed to respond during the current pass.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ from rucket.service.geo.progress.watermarks import (
 )
 from rucket.service.geo.recovery.old_state import CALL_TIMEOUT_S, IncompleteStateError
 from rucket.state.commands import MergeAccessKey
+from rucket.state.regions.serving import CLOSURE
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -100,10 +103,12 @@ class CatchUp:
         self._timeout_s = TIMEOUT_S_MIN
         self._last = Confirmation()
         self._reusable_until_s = self._extensible_s = 0.0
+        self._silent: set[str] = set()
 
     def discard(self) -> None:
         """Discards the last confirmation, so that the next one covers all changes up to now."""
         self._last = Confirmation()
+        self._silent.clear()
 
     async def confirm(self, after_hlc: int = 0) -> Confirmation:
         """Waits until this node has all changes up to and beyond `after_hlc`, except for the
@@ -116,13 +121,24 @@ class CatchUp:
         now_s = self._context.clock.monotonic_s()
         if not self._regions:
             return self._last
-        with self._context.index.snapshot() as snapshot:
-            names = (each.name for each in self._regions)
-            away = tuple(name for name in names if AWAY.exists(snapshot, STREAM_PREFIX + name))
+        away = tuple([each.name for each in self._regions if await self._is_away(each)])
         is_stale = now_s >= self._reusable_until_s or away != self._last.away
         if self._last.hlc <= after_hlc or is_stale:
             self._last = await self._pass_barriers(after_hlc, away)
         return self._last
+
+    async def _is_away(self, region: PeerRegion) -> bool:
+        context, name = self._context, region.name
+        with context.index.snapshot() as snapshot:
+            if not AWAY.exists(snapshot, STREAM_PREFIX + name) or CLOSURE.exists(snapshot):
+                return False
+        if name not in self._silent:
+            barrier = Batch(context.settings.region, (), (BARRIER,))
+            try:
+                await self._guard.call(name, region.send_changes, barrier)
+            except IncompleteStateError:
+                self._silent.add(name)
+        return name in self._silent
 
     def undecided_holds(self) -> Callable[[str, str], Hold | None]:
         """See `OldStateGuard.undecided_holds`."""

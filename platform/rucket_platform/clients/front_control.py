@@ -16,7 +16,7 @@ import os
 import secrets
 import tempfile
 import time
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -42,6 +42,7 @@ class Routing:
         refusal: Why that request has changed nothing. Empty if it has succeeded.
         pause_s: How long that request held the clients. None if it did not move them.
         interrupted_count: The number of running requests that it ended.
+        earlier: The regions that the clients have left, and whose writes a third region may lack.
     """
 
     active: str = ""
@@ -51,6 +52,7 @@ class Routing:
     refusal: str = ""
     pause_s: float | None = None
     interrupted_count: int = 0
+    earlier: list[str] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,6 +42,9 @@ _DOUBLINGS_MAX: Final = 5
 _PATIENT_ATTEMPTS: Final = 2
 """How often a failback gives way to running requests before it interrupts them."""
 
+_PAIR: Final = 2
+"""With only this many regions, every move returns to the region that the clients have left."""
+
 _logger = logging.getLogger(__name__)
 
 
@@ -61,7 +64,7 @@ class Steering:
         self._listener = listener
         self._saved = saved
         self._routing = Routing()
-        self._next_attempt_s = -math.inf
+        self._next_attempt_s = self._next_review_s = -math.inf
         self._vain_pause_count = 0
         self._blocked_count = 0  # The pauses that ended because requests were still running.
 
@@ -105,6 +108,7 @@ class Steering:
                 await self._obey(request)
             else:
                 await self._fail_back()
+                await self._forget_earlier_regions()
             await asyncio.sleep(_POLL_S)
 
     def _follow_other_process(self) -> None:
@@ -114,6 +118,22 @@ class Steering:
         elif saved != self._routing and (region := self._regions.named(saved.active)) is not None:
             self._routing = saved
             self._regions.move_to(region)
+
+    @property
+    def _earlier(self) -> list[Region]:
+        return [each for each in self._regions.regions if each.name in self._routing.earlier]
+
+    async def _forget_earlier_regions(self) -> None:
+        """Once all regions have the writes of the earlier regions, no move depends on those."""
+        regions, earlier, active = self._regions, self._earlier, self._regions.active
+        is_due = earlier and regions.now_s() >= self._next_review_s
+        if not is_due or not all(region.is_up for region in regions.regions):
+            return
+        results = await asyncio.gather(*(confirm_writes(it, earlier) for it in regions.regions))
+        self._next_review_s = regions.now_s() + _BACKOFF_S
+        self._follow_other_process()
+        if all(results) and regions.active is active and self._earlier == earlier:
+            self._update(replace(self._routing, earlier=[]))
 
     # --- Failback
 
@@ -159,6 +179,7 @@ class Steering:
             replace(
                 self._routing,
                 pinned=self._routing.pinned if refusal else request.region,
+                earlier=[] if request.is_forced and not refusal else self._routing.earlier,
                 waiting="",
                 answered=request.id,
                 refusal=refusal,
@@ -174,6 +195,8 @@ class Steering:
             raise PostponedError(f"the load balancer has no region {request.region}")
         interrupts = request.interrupts or request.is_forced
         evidence = _Evidence.NONE if request.is_forced else _Evidence.CONFIRMED
+        if target is (source := self._source):
+            return None
         while target is not self._regions.active:
             pause_count = self._vain_pause_count
             try:
@@ -187,7 +210,11 @@ class Steering:
             await asyncio.sleep(pause_s)
             if self._saved.request() != request:
                 raise PostponedError(self._routing.waiting or "the request has expired")
-        return None
+        if request.is_forced:
+            return None
+        raise PostponedError(
+            f"region {source.name} failed during the switch, so its last writes may be missing"
+        )
 
     # --- Moves
 
@@ -206,8 +233,11 @@ class Steering:
         if not target.is_up:
             raise PostponedError(f"region {target.name} is not ready")
 
+        # Regions do not forward each other's writes.
+        sources = [source, *(each for each in self._earlier if each is not target)]
+
         async def confirm() -> bool | None:
-            found = evidence is _Evidence.NONE or await confirm_writes(target, [source])
+            found = evidence is _Evidence.NONE or await confirm_writes(target, sources)
             return True if found is None and evidence is _Evidence.CONFIRMED_IF_POSSIBLE else found
 
         async def has_writes() -> bool:
@@ -216,6 +246,11 @@ class Steering:
         # The same check without holding anyone shows that the pause will be short.
         found = await confirm()
         self._next_attempt_s = max(self._next_attempt_s, regions.now_s() + _CHECK_PAUSE_S)
+        if not found and (down := [each.name for each in sources[1:] if not each.is_up]):
+            raise PostponedError(
+                f"the clients wrote in region {down[0]}, which is not ready, and region "
+                f"{target.name} may lack those writes"
+            )
         if found is None:
             raise _UnconfirmableError(
                 f"region {target.name} cannot confirm that it has the writes of region "
@@ -250,7 +285,10 @@ class Steering:
     def _record_move(self) -> None:
         self._vain_pause_count = self._blocked_count = 0
         self._next_attempt_s = -math.inf
-        self._update(replace(self._routing, active=self._source.name, waiting=""))
+        regions, active = self._regions.regions, self._source.name
+        used = {self._routing.active, *self._routing.earlier} - {active}
+        earlier = [it.name for it in regions if it.name in used] if len(regions) > _PAIR else []
+        self._update(replace(self._routing, active=active, waiting="", earlier=earlier))
 
     def _report_waiting(self, reason: str) -> None:
         self._follow_other_process()  # An outdated report would undo that process's failover.

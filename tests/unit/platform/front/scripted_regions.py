@@ -1,4 +1,4 @@
-"""A load balancer in the test's event loop, in front of two regions that the test controls."""
+"""A load balancer in the test's event loop, in front of regions that the test controls."""
 
 import asyncio
 from contextlib import asynccontextmanager, closing, suppress
@@ -22,6 +22,7 @@ class ScriptedRegion:
         self.name = name
         self.is_ready = self.has_writes = True
         self.is_old = False
+        self.lacks_writes_of = set()
         self.port = 0
         self.paths = []
         self.check_count = 0
@@ -43,7 +44,8 @@ class ScriptedRegion:
             self.check_count += 1
             if self.before_confirming is not None:
                 await self.before_confirming()
-            return 404 if self.is_old else 200 if self.has_writes else 503
+            is_behind = any(name.encode() in path.split(b"=")[1] for name in self.lacks_writes_of)
+            return 404 if self.is_old else 200 if self.has_writes and not is_behind else 503
         self.paths.append(path.decode())
         if path == b"/slow":
             await self.may_respond.wait()
@@ -74,15 +76,16 @@ class Client:
 
 
 class Lab:
-    def __init__(self, directory):
-        self.eu, self.us = ScriptedRegion("eu"), ScriptedRegion("us")
+    def __init__(self, directory, names):
+        self.regions = [ScriptedRegion(name) for name in names]
+        self.eu, self.us = self.regions[:2]
         self.directory = directory
         self.clients = []
         self.port = self.listener = None
 
     @asynccontextmanager
     async def front(self, return_after_s=None):
-        nodes = {it.name: Node(f"http://{_HOST}:{it.port}", _HOST, it.port) for it in self.both}
+        nodes = {it.name: Node(f"http://{_HOST}:{it.port}", _HOST, it.port) for it in self.regions}
         regions = Regions([Region(name, (node,)) for name, node in nodes.items()], return_after_s)
         self.listener, checker = Listener(regions, 100), HealthChecker(regions, 0.02)
         (self.port,) = free_ports(1)
@@ -98,10 +101,6 @@ class Lab:
                     for task in tasks:
                         task.cancel()
                     await self.listener.close(0)
-
-    @property
-    def both(self):
-        return self.eu, self.us
 
     @property
     def routing(self):
@@ -137,15 +136,15 @@ class Lab:
 
 
 @asynccontextmanager
-async def scripted_lab(directory):
-    lab, servers = Lab(directory), []
-    for region in lab.both:
+async def scripted_lab(directory, names=("eu", "us")):
+    lab, servers = Lab(directory, names), []
+    for region in lab.regions:
         servers.append(await asyncio.start_server(region.serve, _HOST, 0))
         region.port = servers[-1].sockets[0].getsockname()[1]
     try:
         yield lab
     finally:
-        for region in lab.both:
+        for region in lab.regions:
             region.may_respond.set()
         for each in (*servers, *(client.writer for client in lab.clients)):
             each.close()

@@ -230,3 +230,47 @@ async def test_a_process_follows_its_standby_and_moves_no_clients_itself(tmp_pat
         await standby.wait()
 
         await lab.await_region("eu")
+
+
+async def test_a_pin_is_refused_if_the_clients_fail_over_during_the_switch(tmp_path):
+    async with scripted_lab(tmp_path) as lab, lab.front():
+        lab.us.has_writes = False
+        pin = lab.pin("us")
+        await lab.await_waiting("region us has not caught up")
+
+        await lab.fail_over()
+
+        answer = await pin
+        assert "region eu failed" in answer.refusal
+        assert (answer.active, answer.pinned) == ("us", "")
+
+
+async def test_a_failback_needs_the_writes_of_every_region_that_the_clients_used(tmp_path):
+    async with scripted_lab(tmp_path, ("eu", "us", "ap")) as lab:
+        async with lab.front():
+            await lab.fail_over()
+            lab.us.is_ready = False
+            await lab.await_region("ap")
+        lab.eu.is_ready, lab.eu.lacks_writes_of = True, {"us"}
+
+        async with lab.front():
+            await wait_until_async(lambda: lab.routing.waiting or lab.routing.active == "eu")
+            assert lab.routing.active == "ap"
+            await lab.await_waiting("the clients wrote in region us, which is not ready")
+            lab.us.is_ready, lab.us.has_writes = True, False
+            await lab.await_waiting("region eu has not caught up")
+
+            lab.eu.lacks_writes_of = set()
+
+            await lab.await_region("eu")
+
+
+async def test_a_region_whose_writes_have_spread_does_not_delay_a_later_move(tmp_path):
+    async with scripted_lab(tmp_path, ("eu", "us", "ap")) as lab, lab.front():
+        await lab.pin("us")
+        await wait_until_async(lambda: not lab.routing.earlier)
+        lab.eu.is_ready, lab.regions[2].lacks_writes_of = False, {"eu"}
+
+        answer = await lab.pin("ap")
+
+        assert (answer.active, answer.refusal) == ("ap", "")

@@ -14,7 +14,7 @@ then counts as lagging, and the job relies on what that region reports about eac
 (`rucket.service.geo.recovery.old_state`). Earlier releases cannot respond, so the job waits for
 them.
 
-The job does not wait for a region that an operator has declared away (`rucket.service.geo.absence`).
+The job does not wait for a region that is declared away (`rucket.service.geo.absence`).
 The declaration itself may come from old state. It therefore counts only while this region serves
 clients, and only after the other region has failed to respond during the current pass.
 """

@@ -94,6 +94,7 @@ def test_objects_expire_once_the_home_region_is_declared_away(tmp_path, stack):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["removed", "restored"])
 def test_the_bucket_replication_of_a_lost_region_is_taken_over(tmp_path, stack, fate):
     regions = Regions(tmp_path)

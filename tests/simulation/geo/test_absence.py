@@ -216,3 +216,23 @@ def test_a_region_that_is_catching_up_neither_makes_nor_uses_a_declaration():
         assert await declare(regions) == 400
 
     run_coordinated(story)
+
+
+def test_only_the_first_pass_waits_for_an_absent_region_that_drops_packets():
+    async def story(regions):
+        await regions.do("eu", "PUT /logs")
+        await set_rule(regions, EXPIRY)
+        regions.links.is_silent = True
+        cut_off(regions, "us")
+        await declare(regions)
+        lifecycle, scheduler = lifecycle_of_eu(regions), regions.regions["eu"].scheduler
+
+        for key in ("first", "second"):
+            await regions.do("eu", f"PUT /logs/{key}", "data")
+            await regions.tasks.sleep(2)
+            started_s = scheduler.now_s
+            assert await lifecycle.run() == 1
+
+        assert scheduler.now_s - started_s < 5
+
+    run_coordinated(story)

@@ -16,11 +16,12 @@ them.
 
 The job does not wait for a region that is declared away (`rucket.service.geo.absence`).
 The declaration itself may come from old state. It therefore counts only while this region serves
-clients, and only after the other region has failed to respond during the current pass.
+clients, and only after the other region has recently failed to respond to this process.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
@@ -66,6 +67,9 @@ COMMIT_S_MAX: Final = 5.0
 PATIENCE_S: Final = 2.0
 """How long a barrier is awaited before its region counts as lagging."""
 
+_SILENCE_S: Final = 600.0
+"""How long an absent region is not called again. A call can block the job's thread for minutes."""
+
 _POLL_S_MIN: Final = 0.05
 _POLL_S_MAX: Final = 1.0
 _EXTENSIONS_MAX: Final = 3
@@ -103,12 +107,11 @@ class CatchUp:
         self._timeout_s = TIMEOUT_S_MIN
         self._last = Confirmation()
         self._reusable_until_s = self._extensible_s = 0.0
-        self._silent: set[str] = set()
+        self._silent_until_s: dict[str, float] = {}
 
     def discard(self) -> None:
         """Discards the last confirmation, so that the next one covers all changes up to now."""
         self._last = Confirmation()
-        self._silent.clear()
 
     async def confirm(self, after_hlc: int = 0) -> Confirmation:
         """Waits until this node has all changes up to and beyond `after_hlc`, except for the
@@ -132,13 +135,15 @@ class CatchUp:
         with context.index.snapshot() as snapshot:
             if not AWAY.exists(snapshot, STREAM_PREFIX + name) or CLOSURE.exists(snapshot):
                 return False
-        if name not in self._silent:
-            barrier = Batch(context.settings.region, (), (BARRIER,))
-            try:
-                await self._guard.call(name, region.send_changes, barrier)
-            except IncompleteStateError:
-                self._silent.add(name)
-        return name in self._silent
+        if context.clock.monotonic_s() < self._silent_until_s.get(name, -math.inf):
+            return True
+        barrier = Batch(context.settings.region, (), (BARRIER,))
+        try:
+            await self._guard.call(name, region.send_changes, barrier)
+        except IncompleteStateError:
+            self._silent_until_s[name] = context.clock.monotonic_s() + _SILENCE_S
+            return True
+        return False
 
     def undecided_holds(self) -> Callable[[str, str], Hold | None]:
         """See `OldStateGuard.undecided_holds`."""

@@ -18,6 +18,7 @@ from tests.support.transcripts import Procedure
 
 EU, US = NAMES
 _ROOT = ROOT.access_key, ROOT.secret_key
+_SHORT_DAYS = {"day_s": 0.1, "interval_s": 0.2}
 _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
 
 
@@ -105,3 +106,92 @@ def test_a_server_that_serves_no_clients_can_be_administered(tmp_path, stack):
     assert code_of(client(server).list_buckets) == "ServiceUnavailable"
     assert run_rucket("admin", "user", "list", "-e", server.endpoint).returncode == 0
     assert "serves_clients" in run_rucket("geo", "serve", "--yes", "-e", server.endpoint).stderr
+
+
+def rucket(server, *words):
+    server.write_config()
+    return run_rucket(*words, "-c", str(server.config_path))
+
+
+def restore_offline(server, backup):
+    shutil.rmtree(server.data_dir)
+    assert rucket(server, "restore", str(backup)).returncode == 0
+
+
+def test_a_closed_region_declares_no_peer_away(tmp_path, stack):
+    regions = Regions(tmp_path)
+    eu, us = regions.servers.values()
+    regions.start(stack)
+    wait_until(lambda: "in force" in rucket(eu, "geo", "status").stdout, "the guarantees")
+    assert rucket(eu, "backup", str(tmp_path / "backup")).returncode == 0
+    us.kill()
+    eu.kill()
+    restore_offline(eu, tmp_path / "backup")
+    regions.start_closed(EU, stack)
+
+    refused = rucket(eu, "geo", "away", US, "--move-homes", "--yes")
+
+    assert refused.returncode == 1
+    assert "rucket geo serve --yes" in refused.stderr
+    assert rucket(eu, "geo", "serve", "--yes").returncode == 0
+    assert rucket(eu, "geo", "away", US, "--yes").returncode == 0
+
+
+def start_long_outage(regions, stack):
+    """Declares one region away in the home of an object that expires after a day."""
+    eu, us = regions.servers.values()
+    s3, _ = regions.start(stack)
+    s3.create_bucket(Bucket="logs", CreateBucketConfiguration={"LocationConstraint": EU})
+    s3.put_object(Bucket="logs", Key="kept", Body=b"kept")
+    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket="logs", LifecycleConfiguration={"Rules": [rule]})
+    wait_until(lambda: "in force" in rucket(eu, "geo", "status").stdout, "the guarantees")
+    us.kill()
+    assert rucket(eu, "geo", "away", US, "--yes").returncode == 0
+    return eu, us
+
+
+@pytest.mark.slow
+def test_a_snapshot_does_not_rely_on_an_old_absence(tmp_path, stack):
+    regions = Regions(tmp_path)
+    eu, us = start_long_outage(regions, stack)
+    eu.kill()
+    shutil.copytree(eu.data_dir, tmp_path / "snapshot", ignore=shutil.ignore_patterns("*.sock"))
+    eu.start()
+    us.start()
+    wait_until(
+        lambda: regions.geo_command(US, "status")["serving"]["reason"] == "outdated", "the closure"
+    )
+    us.wait_ready()
+    client(us).delete_bucket_lifecycle(Bucket="logs")
+    assert regions.geo_command(US, "verify")["result"] == "equal"
+    eu.kill()
+    shutil.rmtree(eu.data_dir)
+    (tmp_path / "snapshot").rename(eu.data_dir)
+    eu.config["storage"]["lifecycle"] = _SHORT_DAYS
+
+    eu.start()
+
+    assert regions.geo_command(EU, "verify")["result"] == "equal"
+    assert client(us).head_object(Bucket="logs", Key="kept")
+
+
+@pytest.mark.slow
+def test_a_restored_region_does_not_rely_on_an_old_absence(tmp_path, stack):
+    regions = Regions(tmp_path)
+    eu, _ = start_long_outage(regions, stack)
+    assert rucket(eu, "backup", str(tmp_path / "backup")).returncode == 0
+    eu.kill()
+    restore_offline(eu, tmp_path / "backup")
+    eu.config["storage"]["lifecycle"] = _SHORT_DAYS
+
+    def is_lifecycle_held():
+        lines = rucket(eu, "admin", "job", "list").stdout.splitlines()
+        return any(it.startswith("lifecycle") and "region-unavailable" in it for it in lines)
+
+    regions.start_closed(EU, stack)
+    wait_until(is_lifecycle_held, "the hold on lifecycle rules")
+    assert rucket(eu, "geo", "serve", "--yes").returncode == 0
+
+    assert "since" not in rucket(eu, "geo", "away", US).stdout
+    assert client(eu).head_object(Bucket="logs", Key="kept")

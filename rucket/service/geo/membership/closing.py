@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.service.commits import store_notes
-from rucket.service.geo.progress.stream_notes import OUTDATED, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED, STREAM_PREFIX
 from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.regions.serving import (
     CLOSURE,
@@ -170,6 +170,9 @@ async def open_region(
         is_settled: False if the region only assumes that it lacks nothing. A peer's report can
             then still close the region.
     """
+    if has_old_absences(closure):
+        for name in context.settings.other_regions:
+            await store_notes(context, STREAM_PREFIX + name, AWAY.deletion())
     settled_hlc = context.index.read(_settled_hlc)
     if is_settled:
         _, applied_hlc = context.index.read(applied_position)
@@ -180,6 +183,11 @@ async def open_region(
         _logger.warning("an operator has made this region serve clients before it has caught up")
     else:
         _logger.info("this region has caught up, and serves clients")
+
+
+def has_old_absences(closure: Closure | None) -> bool:
+    """Returns whether the peers that a region has declared away may have returned since."""
+    return closure is not None and closure.reason in (Reason.RESTORED, Reason.ROLLED_BACK)
 
 
 def closure_deletions(context: ServiceContext) -> list[StreamNote]:

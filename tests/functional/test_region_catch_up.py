@@ -195,3 +195,23 @@ def test_a_restored_region_does_not_rely_on_an_old_absence(tmp_path, stack):
 
     assert "since" not in rucket(eu, "geo", "away", US).stdout
     assert client(eu).head_object(Bucket="logs", Key="kept")
+
+
+def test_a_server_that_serves_no_clients_refuses_earlier_sessions(tmp_path, stack):
+    """A backup does not know about the sessions that were revoked later."""
+    server = stack.enter_context(RucketProcess(tmp_path, {"server": {"workers": 1}}))
+
+    def new_session():
+        made = client(server, "sts").get_session_token()["Credentials"]
+        return client(
+            server, "sts", (made["AccessKeyId"], made["SecretAccessKey"], made["SessionToken"])
+        )
+
+    earlier = new_session()
+    server.stop()
+    server.config["server"]["serves_clients"] = False
+    server.spawn()
+    server.wait_live()
+
+    assert code_of(earlier.get_caller_identity) == "ServiceUnavailable"
+    assert new_session().get_caller_identity()

@@ -147,7 +147,7 @@ class ServingGate:
         if closure is None and not needs_quorum and not self._is_disabled:
             return
         # An older session may have been revoked in the changes that this region lacks.
-        closed_ms = 0 if closure is None else closure.closed_ms
+        closed_ms = (closure and closure.closed_ms) or self._context.settings.started_at_ms
         if session is not None and session.origin and session.issued_ms >= closed_ms:
             access_key_id = session.origin.access_key_id
         users = self._context.settings.users

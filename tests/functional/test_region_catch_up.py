@@ -1,8 +1,9 @@
 """Real servers refuse clients until their region has caught up."""
 
 import json
+import os
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 
 import boto3
 import httpx
@@ -10,7 +11,7 @@ import pytest
 from botocore.config import Config
 
 from tests.support.clients import code_of
-from tests.support.forked_rucket import run_rucket
+from tests.support.forked_rucket import ForkedRucket, run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions
 from tests.support.server import ROOT, RucketProcess
@@ -19,6 +20,7 @@ from tests.support.transcripts import Procedure
 EU, US = NAMES
 _ROOT = ROOT.access_key, ROOT.secret_key
 _SHORT_DAYS = {"day_s": 0.1, "interval_s": 0.2}
+_BODY = bytes(range(256)) * 1000
 _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
 
 
@@ -215,3 +217,74 @@ def test_a_server_that_serves_no_clients_refuses_earlier_sessions(tmp_path, stac
 
     assert code_of(earlier.get_caller_identity) == "ServiceUnavailable"
     assert new_session().get_caller_identity()
+
+
+def back_up_region(regions, target, stack):
+    """Returns the stopped server of a region, whose cluster backup is in `target`."""
+    eu = regions.servers[EU]
+    s3, _ = regions.start(stack)
+    s3.create_bucket(Bucket="files")
+    s3.put_object(Bucket="files", Key="key", Body=_BODY)
+    eu.stop()
+    eu.config["backup"] = {"target": str(target), "interval_s": 1}
+    eu.start()
+    wait_until(lambda: list(target.glob("backups/*")), "a scheduled backup")
+    for server in regions.servers.values():
+        server.stop()
+    del eu.config["backup"]
+    return eu
+
+
+@contextmanager
+def stalled_restore(server, backup):
+    """Runs a restore that cannot read the object's data, and then interrupts it."""
+    (blob,) = backup.glob("blobs/*/*")
+    content = blob.read_bytes()
+    blob.unlink()
+    os.mkfifo(blob)
+    process = ForkedRucket(("restore", str(backup), "-c", str(server.config_path)), 1, 2)
+    try:
+        wait_until(
+            lambda: "files" in rucket(server, "admin", "bucket", "list").stdout, "the bucket"
+        )
+        yield
+    finally:
+        process.kill()
+        process.wait()
+        blob.unlink()
+        blob.write_bytes(content)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_overridden", [False, True])
+def test_a_running_store_refuses_clients_during_a_restore(tmp_path, stack, is_overridden):
+    regions, backup = Regions(tmp_path), tmp_path / "backup"
+    eu = back_up_region(regions, backup, stack)
+    shutil.rmtree(eu.data_dir)
+    del eu.config["geo"]
+    eu.start()
+    s3 = client(eu)
+
+    def assert_closed():
+        assert not eu.is_ready()
+        assert status_of(eu, "/files/key") == 503
+        assert code_of(s3.get_object, Bucket="files", Key="key") == "ServiceUnavailable"
+        assert code_of(s3.put_object, Bucket="files", Key="key") == "ServiceUnavailable"
+
+    with stalled_restore(eu, backup):
+        assert_closed()
+        assert status_of(eu, "/minio/health/live") == 200
+    assert_closed()
+    if is_overridden:
+        assert rucket(eu, "geo", "serve", "--yes").returncode == 0
+        assert eu.is_ready()
+    assert rucket(eu, "restore", str(backup)).returncode == 0
+    assert s3.get_object(Bucket="files", Key="key")["Body"].read() == _BODY
+
+    # The override of the restore does not cover the catch-up.
+    eu.stop()
+    eu.config["geo"] = regions.geo
+    regions.start_closed(EU, stack)
+    wait_until(lambda: regions.geo_command(EU, "status")["is_joined"], "the join")
+    assert regions.geo_command(EU, "status")["serving"]["state"] == "catching-up"
+    assert_closed()

@@ -170,6 +170,11 @@ async def open_region(
         is_settled: False if the region only assumes that it lacks nothing. A peer's report can
             then still close the region.
     """
+    if closure.reason == Reason.RESTORING:
+        # An opening would also waive the catch-up that follows the restore of a region.
+        await store_notes(context, STREAM, CLOSURE.deletion())
+        _logger.warning("an operator has made this store serve clients during a restore")
+        return
     if has_old_absences(closure):
         for name in context.settings.other_regions:
             await store_notes(context, STREAM_PREFIX + name, AWAY.deletion())

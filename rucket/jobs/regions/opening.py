@@ -9,8 +9,9 @@ A peer delivers its changes whether or not it serves clients itself, so regions 
 cannot wait for each other. An absent peer may hold the only current data. The region therefore
 waits for that peer, unless another peer serves clients. It then knows as much as that peer.
 
-A backfill from serving peers completes a new region. In all other cases, only a comparison finds
-the changes that this region has made and lost, and the deleted versions that it still has.
+A backfill from its only peer completes a new region. In all other cases, only a comparison finds
+the changes that this region has made and lost, and the deleted versions that it has kept or
+received.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import RECORDED_PURGES_VERSION
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
+from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison import notes as comparison
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.model.messages.region_messages import RegionHandshake
+    from rucket.ports.index import Snapshot
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
@@ -248,7 +251,9 @@ class RegionOpening:
         """Starts a comparison if one is needed, and returns whether it permits the opening."""
         peers = self._peers
         has_old_state = any(each.may_have_old_state for each in peers.values())
-        if closure.reason == Reason.NEW and not has_old_state and not has_gaps:
+        # One of several peers may have been rolled back without knowing it yet.
+        is_mixed = len(peers) > 1 and self._context.index.read(_has_buckets)
+        if closure.reason == Reason.NEW and not (has_old_state or has_gaps or is_mixed):
             return True
         compared = {
             name: each.handshake
@@ -308,6 +313,10 @@ class RegionOpening:
             await store_notes(self._context, STREAM, *notes)
         for wait in filter(None, changed.values()):
             _logger.info("this region serves no clients yet, because %s", wait)
+
+
+def _has_buckets(snapshot: Snapshot) -> bool:
+    return bool(snapshot.scan(Table.BUCKETS, b"", None, 1))
 
 
 def _must_compare(handshake: RegionHandshake) -> bool:

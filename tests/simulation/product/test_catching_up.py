@@ -208,3 +208,48 @@ def test_a_removed_region_catches_up_unless_it_has_removed_its_peer_too(is_mutua
         assert removed.contents.versions == home.contents.versions
 
     run((1, 1), course)
+
+
+async def snapshot_with_erased_object(deployment, workload, home, old):
+    """Returns a snapshot with an object whose tombstone all regions have purged."""
+    await workload.put(home, f"/{PLAIN}/erased", 100)
+    await until_converged(deployment)
+    state = await old_state.take_snapshot(deployment, old)
+    await workload.delete(home, f"/{PLAIN}/erased")
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, old)
+    return state
+
+
+@pytest.mark.slow
+def test_a_refilled_region_takes_no_deleted_version_from_a_returning_region():
+    async def course(deployment, workload):
+        home, old, lost = deployment.regions.values()
+        state = await snapshot_with_erased_object(deployment, workload, home, old)
+        cut_off(deployment, old)
+        empty = await refill(deployment, lost)
+        await first_response(deployment, empty)
+        returned = await old_state.replace_region(deployment, old, state)
+        deployment.ways.cut.clear()
+        await deployment.until(lambda: returned.closure, "the closure")
+        assert "rucket geo resolve" in (await stays_closed(deployment, returned))["waits"][0]
+        assert (await first_response(deployment, empty, f"/{PLAIN}/erased")).status == 404
+
+    run((1, 1, 1), course)
+
+
+@pytest.mark.slow
+def test_a_refilled_region_serves_no_deleted_version_from_an_unnoticed_snapshot():
+    async def course(deployment, workload):
+        home, old, lost = deployment.regions.values()
+        state = await snapshot_with_erased_object(deployment, workload, home, old)
+        deployment.ways.cut |= {(home.name, old.name), (old.name, home.name)}
+        empty = await refill(deployment, lost)
+        await old_state.replace_region(deployment, old, state)
+        (wait,) = (await stays_closed(deployment, empty))["waits"]
+        assert "rucket geo resolve" in wait
+        deployment.ways.cut.clear()
+        await liveness.until_equal(deployment, empty)
+        await first_response(deployment, empty)
+
+    run((1, 1, 1), course)

@@ -239,9 +239,9 @@ def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Pat
         server.config["storage"] = storage
     with ExitStack() as stack:
         larger.start(stack)
-        watcher = larger.client("c")
+        listing = larger.servers["c"], "admin", "bucket", "list"  # S3 requests get 503 meanwhile.
         with _killed_afterwards(larger.servers["b"], "restore", place):
-            wait_until(lambda: watcher.list_buckets()["Buckets"], "it has begun", pause_s_max=0.01)
+            wait_until(lambda: "locked" in _rucket(*listing), "it has begun", pause_s_max=0.01)
         again = run_rucket("restore", place, "-c", str(larger.servers["a"].config_path))
         # On a busy machine the kill may come after the end; all has to be there either way.
         assert "isn't empty" in again.stderr if again.returncode else "backup" in again.stdout

@@ -161,7 +161,11 @@ def test_a_region_with_data_stays_on_its_own_until_it_is_told_to_join(tmp_path: 
         alone.put_object(Bucket="old", Key="both", Body=b"older")
     eu_server.config["geo"] = geo
     with ExitStack() as stack:
-        eu, us = pair.start(stack)
+        for name in NAMES:
+            server = pair.start_closed(name, stack)
+            pair.geo_command(name, "serve", "--yes")
+            server.wait_ready()
+        eu, us = map(pair.client, NAMES)
         us.create_bucket(Bucket="old")
         us.put_object(Bucket="old", Key="both", Body=b"newer")
         wait_until(

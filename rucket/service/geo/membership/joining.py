@@ -12,7 +12,7 @@ import msgspec
 
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import committed, new_commit_id, store_notes
 from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.membership.rejoining import record_empty_start
 from rucket.service.geo.membership.unrecorded_changes import (
@@ -111,6 +111,9 @@ async def _join(context: ServiceContext) -> None:
     closure = current_closure(context)
     if closure is not None and not closure.closed_ms:
         await close_region(context, Reason(closure.reason))
+        # An operator's override may have reached the log just before this closure.
+        if (opening := context.index.read(OPENING.read)) and opening.is_override:
+            await store_notes(context, CLOSURE.stream, CLOSURE.deletion())
     if not context.index.read(is_recorded_restore):
         # An earlier release did not mark every store that it restored from a region's backup.
         await record_bucket_settings(context)

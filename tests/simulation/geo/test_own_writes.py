@@ -204,6 +204,8 @@ def test_an_object_that_was_read_from_another_region_can_be_changed(reads: str) 
         await regions.create_bucket("far", "Regional", reads)
         await regions.converge()
         regions.stall_replication()
+        if reads != "HomeRegion":  # These reads skip a region that the stream cannot reach.
+            regions.streams.cut.discard(("us", "eu"))
         for key in ("deleted", "tagged", "source"):
             await regions.do("eu", f"PUT /far/{key}", key)
             await regions.do("us", f"HEAD /far/{key}")

@@ -78,7 +78,11 @@ class ObjectFetches:
     async def _pull(
         self, peers: Sequence[Peer], needed: int, bucket: BucketInfo, ref: ObjectRef
     ) -> bool:
-        peers = responsive_peers(self._context, peers)
+        # Reads always go to such a home region, so a client may have seen the object there.
+        is_read_at_home = placement_of(bucket).reads == "HomeRegion"
+        home = home_of(self._context.settings, bucket) if is_read_at_home else ""
+        responsive = responsive_peers(self._context, peers)
+        peers = [peer for peer in peers if peer in responsive or peer.name == home]
         is_in_transit, running_count = False, len(peers)
 
         async def pull(peer: Peer) -> bool:

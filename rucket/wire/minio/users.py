@@ -153,7 +153,8 @@ async def _remove(call: AdminCall) -> None:
     """
     user = call.subject(USER, _name(call), "DeleteUser")
     for _ in range(_REMOVAL_RETRIES):
-        with suppress(DeleteConflict):  # A key or policy has arrived from another region.
+        # Another region may have added a key or policy, or may have deleted or renamed the user.
+        with suppress(DeleteConflict, NoSuchEntity):
             return await _remove_once(call, user)
         with call.context.index.snapshot() as snapshot:
             if (current := find_user_by_id(snapshot, user.id)) is None:

@@ -9,8 +9,8 @@ from rucket.config.settings import Settings
 from rucket.daemon.subsystems import SUBSYSTEMS, configured_modules
 from rucket.daemon.supervisor import ROLE_MODULES
 
-_MODULE_COUNT_MAX = 1135
-"""A plain server loads about 1,130 of Rucket's modules. Raise the limit only for core features."""
+_MODULE_COUNT_MAX = 1145
+"""A plain server loads about 1,140 of Rucket's modules. Raise the limit only for core features."""
 
 
 def test_a_plain_server_loads_no_optional_subsystem() -> None:

@@ -60,7 +60,7 @@ def test_a_host_runs_the_front_of_its_release(
     assert (request["operation"], request["place"]) == ("start_services", "/etc/rucket-front")
     assert service["programs"] == [["/opt/rucket/1/bin/rucket-front"]]
     assert "--state-dir" not in service["arguments"]  # A rollback to 0.6.0 would reject it.
-    assert service["health"] == "https://127.0.0.1:443/minio/health/ready"
+    assert service["health"] == "https://127.0.0.1:443/minio/health/ready?scope=node"
     assert state["endpoint"] == "https://10.0.0.1:443"
     colleague = inputs(directory="/other", host={"name": "a", "address": "10.0.0.9"})
     assert KIND.diff(state, colleague) == {"host": Effect.UPDATE}

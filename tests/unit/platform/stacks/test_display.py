@@ -86,5 +86,5 @@ def test_only_the_internal_guards_are_hidden():
     tokens = [token for token, each in schema["resources"].items() if not each.get("isComponent")]
     hidden = {token for token in tokens if _preview_update(token)[0] == 0}
 
-    internal = ("AccessKey", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
+    internal = ("AccessKey", "CatchUp", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
     assert hidden == {f"rucket:platform:{name}" for name in internal}

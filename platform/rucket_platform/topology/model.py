@@ -190,6 +190,7 @@ class Bucket:
         settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
         routing: The declared `ROUTING_SETTINGS`.
         is_retained: Whether the bucket stays on the server when it is no longer declared.
+        is_top_level: Whether the stack declares the bucket outside of its regions.
     """
 
     name: str
@@ -198,11 +199,16 @@ class Bucket:
     routing: Mapping[str, Any] = field(default_factory=dict)
     copies: Copies | None = None
     is_retained: bool = False
+    is_top_level: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A declared user. See `stack_models.User` for the fields."""
+    """A declared user. See `stack_models.User` for the fields.
+
+    Attributes:
+        is_top_level: Whether the stack declares the user outside of its regions.
+    """
 
     name: str
     display_name: str | None = None
@@ -214,6 +220,7 @@ class User:
     boundary: str | None = None
     tags: Mapping[str, str] | None = field(default=None, hash=False)
     regions: tuple[str, ...] = ()
+    is_top_level: bool = False
 
     @property
     def is_iam(self) -> bool:

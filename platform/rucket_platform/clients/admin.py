@@ -247,6 +247,16 @@ class AdminClient:
         self._connection = connection
         self._transport = transport
 
+    @property
+    def connection(self) -> Connection:
+        """The endpoint and credentials, for the clients of the region's other APIs."""
+        return self._connection
+
+    @property
+    def transport(self) -> httpx.BaseTransport | None:
+        """The custom transport, if there is one."""
+        return self._transport
+
     def info(self) -> ServerInfo:
         """Return the identity and version of the server."""
         body = self._request("GET", "/info")
@@ -370,6 +380,15 @@ class AdminClient:
     def has_buckets(self) -> bool:
         """Whether any user has a bucket in the region."""
         return bool(self._request("GET", "/buckets")["buckets"])
+
+    def buckets(self) -> dict[str, dict[str, Any]]:
+        """Return the owner and the usage of every account's buckets, by name."""
+        found, after = dict[str, dict[str, Any]](), ""
+        while True:
+            page = self._request("GET", f"/buckets?{urlencode({'after': after})}")
+            found |= {bucket["name"]: bucket for bucket in page["buckets"]}
+            if not (after := page.get("next", "")):
+                return found
 
     def devices(self) -> tuple[DeviceRecord, ...]:
         """List the blob devices of the node that responds."""

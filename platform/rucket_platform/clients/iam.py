@@ -67,6 +67,11 @@ class IamClient:
                 ),
             )
 
+    @property
+    def client(self) -> Any:
+        """The client that sends the requests."""
+        return self._client
+
     def __enter__(self) -> Self:
         return self
 

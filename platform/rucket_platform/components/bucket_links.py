@@ -73,8 +73,7 @@ class BucketLinks:
                     for link, key in keys.items()
                     if (link.bucket, link.source) == (bucket.name, region.name)
                 ]
-                # A shared bucket's resource is retained, so only an update can remove a setting.
-                if needed or bucket.routing or self._topology.is_declared_elsewhere(bucket, region):
+                if needed or bucket.routing:
                     resources.append(self._create_routing(regions, region, bucket, needed))
         return resources
 
@@ -87,18 +86,12 @@ class BucketLinks:
     ) -> BucketRouting:
         declared, own = self._topology, regions[region.name]
         peers = [other for other in regions.values() if declared.replicate and other is not own]
-        options = pulumi.ResourceOptions(
-            depends_on=keys,
-            retain_on_delete=declared.is_declared_elsewhere(bucket, region),
-            # If the deletion of a bucket is refused, the bucket keeps its settings. The rules of
-            # a copy are always removed, because their targets no longer exist.
-            deleted_with=None if keys else own.buckets[bucket.name],
-        )
+        options = pulumi.ResourceOptions(depends_on=keys)
         return BucketRouting(
             f"{region.name}/{bucket.name}",
             bucket.name,
             routing_of(declared, region, bucket),
-            [_connection(peer.outputs) for peer in peers],
+            [peer.connection for peer in peers],
             pulumi.ResourceOptions.merge(own.after_buckets(*own.buckets), options),
         )
 
@@ -121,10 +114,3 @@ class BucketLinks:
         if nodes and self._certificates is not None:
             settings["ca_pem"] = self._certificates.authority.apply(lambda pem: pem or "")
         return settings
-
-
-def _connection(outputs: Mapping[str, Any]) -> dict[str, Any]:
-    endpoint, *others = outputs["endpoints"]
-    keys = ("s3_region", "access_key_id", "secret_access_key", "authority")
-    fields = {key: outputs[key] for key in keys if key in outputs}
-    return {"endpoint": endpoint, "other_endpoints": others, **fields}

@@ -30,9 +30,11 @@ from rucket_platform.components.kubernetes_region import KubernetesRegion, Kuber
 from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
+from rucket_platform.components.removals import contents_digest, create_removals, declared_contents
 from rucket_platform.components.restores import check_restore
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
+from rucket_platform.provider.plan.declarations import expanded
 from rucket_platform.provider.regions.replication import obsolete_replication_directory
 from rucket_platform.provider.resources import (
     Certificates,
@@ -52,9 +54,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
-from rucket_platform.topology.backups import destinations_first, with_backups
-from rucket_platform.topology.canary import with_canary
-from rucket_platform.topology.copies import with_copies
+from rucket_platform.topology.backups import destinations_first
 from rucket_platform.topology.encryption import declared_key_digests
 
 if TYPE_CHECKING:
@@ -110,13 +110,14 @@ class Deployment(pulumi.ComponentResource):
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
         self._name = name
-        topology = with_copies(with_canary(with_backups(args.topology)))
+        self._contents = declared_contents(args.topology)
+        topology = expanded(args.topology)
         self._args = replace(args, topology=topology)
         layouts = region_layouts(name, topology, args.directory, args.addresses)
         self._layouts = layouts
         self._check = ChangeCheck(
             stable_name(name, "changes"),
-            ChangeCheckArgs(layouts, owner, declared_key_digests(topology) or None),
+            ChangeCheckArgs(layouts, owner, declared_key_digests(topology) or None, self._contents),
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
@@ -220,6 +221,10 @@ class Deployment(pulumi.ComponentResource):
         self._guarded += [one for region in regions.values() for one in region.guarded]
         self._catch_ups += [one for region in regions.values() for one in region.catch_ups]
         self._guarded += self._links.create(regions)
+        needed = [self._check, *self._guarded, *(one.provider for one in regions.values())]
+        create_removals(
+            self._name, topology, regions, pulumi.ResourceOptions(parent=self, depends_on=needed)
+        )
         return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
@@ -239,6 +244,7 @@ class Deployment(pulumi.ComponentResource):
             "owner": self._owner,
             "layouts": self._layouts,
             "master_keys": self._keys,
+            "contents_digest": contents_digest(self._contents[region.name]),
         }
 
     def _create_master_keys(self, opts: pulumi.ResourceOptions) -> DeliveredKeys | None:

@@ -10,7 +10,6 @@ import pulumi
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.iam_records import IamRecords
 from rucket_platform.components.restores import pause_for_restore
-from rucket_platform.provider.guards.shared_contents import declared_elsewhere
 from rucket_platform.provider.resources import (
     AccessKey,
     Bucket,
@@ -22,6 +21,8 @@ from rucket_platform.provider.resources import (
     HelmRelease,
     HostNode,
     HostSecrets,
+    Intent,
+    IntentArgs,
     KeyBackup,
     KeyBackupArgs,
     Node,
@@ -85,6 +86,7 @@ class RegionArgs:
         owner: The identity with which the deployment claims the nodes.
         layouts: The layouts of all regions, which locate the saved access keys.
         master_keys: The generated master keys, if the stack declares `encryption`.
+        contents_digest: Set if the plan of a `Deployment` removes the region's contents.
     """
 
     region: topology.Region
@@ -101,6 +103,7 @@ class RegionArgs:
     owner: Mapping[str, Any] | None = None
     layouts: Sequence[dict[str, Any]] = ()
     master_keys: DeliveredKeys | None = None
+    contents_digest: str | None = None
 
 
 class Region(pulumi.ComponentResource):
@@ -114,6 +117,8 @@ class Region(pulumi.ComponentResource):
         buckets: The bucket resources, by bucket name.
         access_keys: The keys of each user that the region declares.
         catch_ups: The resources that wait until the region serves clients.
+        provider: The provider of the region's contents.
+        connection: The fields of a `Connection` to the region.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -130,9 +135,11 @@ class Region(pulumi.ComponentResource):
         self.buckets: dict[str, Bucket] = {}
         self.access_keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
         self.catch_ups = self._create_catch_ups()
-        self._region_provider = self._create_provider()
+        self.connection = self._connection()
+        self.provider = self._create_provider()
+        self._has_saved_keys = False
         contents = self._create_contents()
-        if args.deployment is None:
+        if args.deployment is None or args.contents_digest is None:
             self.save_keys([])
         self.outputs = {
             "endpoints": [node.endpoint for node in self._nodes],
@@ -159,9 +166,10 @@ class Region(pulumi.ComponentResource):
         """
         keys = {name: each for one in (*peers, self) for name, each in one.access_keys.items()}
         layouts = self._key_locations([self._args.region])
-        if keys and layouts:
+        if keys and layouts and not self._has_saved_keys:
+            self._has_saved_keys = True
             # The provider waits for the nodes, even if the region has no contents.
-            opts = pulumi.ResourceOptions(parent=self, depends_on=[self._region_provider])
+            opts = pulumi.ResourceOptions(parent=self, depends_on=[self.provider])
             KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, keys), opts)
 
     def _consoles(self) -> dict[str, Any]:
@@ -304,20 +312,18 @@ class Region(pulumi.ComponentResource):
         data = self._create_data_marker()
         if not region.has_contents:
             return {}
-        opts = self._contents_options = self._content_options(self._region_provider, data)
+        opts = self._contents_options = self._content_options(data)
         iam = IamRecords(self._name, region, opts, self._key_locations(self._sharing_regions()))
         self.guarded += iam.resources.values()
         users = {user.name: self._create_user(user, iam, opts) for user in region.users}
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
-            # Regions may disagree about `force_destroy`, so only a sole declaration can erase.
-            is_retained = bucket.is_retained or self._is_declared_elsewhere(bucket)
             resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
-                opts=_retained(opts) if is_retained else opts,
+                opts=_retained(opts) if bucket.is_retained else opts,
                 settings=settings,
             )
             self.guarded.append(resource)
@@ -387,12 +393,6 @@ class Region(pulumi.ComponentResource):
             if any(layout["name"] == region.name for region in regions)
         ]
 
-    def _is_declared_elsewhere(self, declared: topology.Bucket) -> bool:
-        shared = self._args.deployment
-        return shared is not None and shared.topology.is_declared_elsewhere(
-            declared, self._args.region
-        )
-
     def _create_catch_ups(self) -> list[CatchUp]:
         args = self._args
         layouts = self._key_locations([args.region])
@@ -412,26 +412,27 @@ class Region(pulumi.ComponentResource):
         region = self._args.region
         after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
         pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
-        endpoints = [node.endpoint for node in self._nodes]
-        if not region.has_contents:
-            # A dependency would prevent `pulumi state delete` on a node.
-            endpoints = [_without_dependencies(endpoint) for endpoint in endpoints]
-        first, *others = endpoints
-        shared = self._args.deployment
-        kept = None if shared is None else declared_elsewhere(shared.topology, region.name)
+        others = self.connection["other_endpoints"]
+        joined = pulumi.Output.all(*others).apply(" ".join) if others else None
         return RegionProvider(
             self._name,
-            RegionProviderArgs(
-                endpoint=first,
-                other_endpoints=pulumi.Output.all(*others).apply(" ".join) if others else None,
-                s3_region=region.s3_region,
-                access_key_id=self._credentials.access_key_id,
-                secret_access_key=self._credentials.secret_access_key,
-                declared_elsewhere=kept,
-                **self._ca_outputs(),
-            ),
+            RegionProviderArgs(**{**self.connection, "other_endpoints": joined}),
             pulumi.ResourceOptions(parent=self, depends_on=[*pauses, *self.catch_ups]),
         )
+
+    def _connection(self) -> dict[str, Any]:
+        endpoints = [node.endpoint for node in self._nodes]
+        if not self._args.region.has_contents:
+            # A dependency would prevent `pulumi state delete` on a node.
+            endpoints = [_without_dependencies(endpoint) for endpoint in endpoints]
+        return {
+            "endpoint": endpoints[0],
+            "other_endpoints": endpoints[1:],
+            "s3_region": self._args.region.s3_region,
+            "access_key_id": self._credentials.access_key_id,
+            "secret_access_key": self._credentials.secret_access_key,
+            **self._ca_outputs(),
+        }
 
     def _create_data_marker(self) -> pulumi.Resource:
         """Return a resource that the engine deletes whenever the region's data leaves the stack.
@@ -448,16 +449,20 @@ class Region(pulumi.ComponentResource):
         has_one_copy = len(self._nodes) == 1 and self._args.deployment is None
         return self._nodes[0] if has_one_copy else marker
 
-    def _content_options(
-        self, provider: RegionProvider, data: pulumi.Resource
-    ) -> pulumi.ResourceOptions:
-        # Buckets and users share the fate of the region's data. Destroying a region must neither
-        # empty buckets whose data is kept nor fail because they contain objects.
+    def _content_options(self, data: pulumi.Resource) -> pulumi.ResourceOptions:
+        args, needed = self._args, list[pulumi.Resource](self._nodes)
+        if args.contents_digest is not None:
+            intent = IntentArgs(args.region.name, args.contents_digest, self.connection)
+            opts = pulumi.ResourceOptions(parent=self, depends_on=[self.provider])
+            needed.append(Intent(f"{self._name}-intent", intent, opts))
+        # Outside a deployment, and after a downgrade, the provider deletes the contents itself.
+        # These options keep it from emptying a destroyed region or deleting shared contents.
         return pulumi.ResourceOptions(
             parent=self,
-            provider=provider,
-            depends_on=self._nodes,
+            provider=self.provider,
+            depends_on=needed,
             deleted_with=data,
+            retain_on_delete=args.contents_digest is None and args.deployment is not None,
         )
 
     def _child_options(self) -> pulumi.ResourceOptions:

@@ -1,7 +1,7 @@
 """Erases data only if both the Pulumi state and the stack file permit it.
 
 Pulumi deletes a resource with the inputs of the last `up`. The operator may have changed the stack
-file to `data: keep` since then, or may have removed `force_destroy`. Every deletion therefore
+file to `data: keep` since then. Every deletion therefore
 passes through `permitted_state`, which withdraws the permissions that the file no longer gives.
 
 Kubernetes and AWS delete volumes according to a policy that only `up` changes. A deletion there is
@@ -48,9 +48,6 @@ class Consent:
 
     Attributes:
         keeps_data: Whether the file lacks `data: delete`.
-        kept_buckets: The buckets that the file declares, but never with `force_destroy`.
-        kept_resources: The resource names of all buckets without `force_destroy`. Regions that do
-            not replicate can have different buckets with the same name.
         has_cloud_volumes: Whether the stack also owns the disks of its hosts.
         kept_releases: The Kubernetes regions whose chart values retain the volumes, even with
             `data: delete`.
@@ -58,9 +55,7 @@ class Consent:
     """
 
     keeps_data: bool = False
-    kept_buckets: frozenset[str] = frozenset()
     has_cloud_volumes: bool = False
-    kept_resources: frozenset[str] = frozenset()
     kept_releases: frozenset[str] = frozenset()
     has_topology: bool = False
 
@@ -85,9 +80,7 @@ def read_consent(stack_file: Path | None) -> Consent:
             return Consent()
         return Consent(
             keeps_data=topology.get("data") != DataRemoval.DELETE,
-            kept_buckets=_kept_buckets(topology),
             has_cloud_volumes="rucket:aws" in config,
-            kept_resources=_kept_resources(topology),
             kept_releases=_kept_releases(topology),
             has_topology=True,
         )
@@ -122,23 +115,6 @@ def require_stack_file(values: Properties, consent: Consent) -> None:
         )
 
 
-def _kept_buckets(topology: Any) -> frozenset[str]:
-    buckets = [
-        bucket for region in topology.get("regions") or () for bucket in region.get("buckets") or ()
-    ]
-    forced = {str(bucket["name"]) for bucket in buckets if bucket.get("force_destroy") is True}
-    return frozenset(str(bucket["name"]) for bucket in buckets) - forced
-
-
-def _kept_resources(topology: Any) -> frozenset[str]:
-    return frozenset(
-        f"{region.get('name')}-{bucket['name']}"
-        for region in topology.get("regions") or ()
-        for bucket in region.get("buckets") or ()
-        if bucket.get("force_destroy") is not True
-    )
-
-
 def _kept_releases(topology: Any) -> frozenset[str]:
     return frozenset(
         str(region.get("name"))
@@ -156,17 +132,14 @@ def may_erase(state: Properties) -> bool:
     )
 
 
-def permitted_state(
-    token: str, state: Properties, consent: Consent, resource_name: str = ""
-) -> Properties:
+def permitted_state(token: str, state: Properties, consent: Consent) -> Properties:
     """Return the state with which a resource may be deleted.
 
     Raises:
         ResourceRefused: The deletion would erase volumes that the stack file protects.
     """
     if token == BucketKind.token:
-        is_kept = state["bucket"] in consent.kept_buckets or resource_name in consent.kept_resources
-        return {**state, "force_destroy": False} if is_kept else state
+        return state
     is_retained = token == HelmReleaseKind.token and state.get("region") in consent.kept_releases
     if not (consent.keeps_data or is_retained) or not may_erase(state):
         return state

@@ -221,10 +221,36 @@ class ChangeCheckArgs:
     layouts: list[dict[str, Any]]
     owner: Mapping[str, Any] | None = None
     declared_keys: dict[str, list[str]] | None = None
+    contents: dict[str, dict[str, Any]] | None = None
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):
     """Runs before any other resource is modified, and refuses changes that would lose data."""
+
+
+@dataclass(frozen=True, slots=True)
+class IntentArgs:
+    """The inputs of an `Intent`. See `provider/plan/kinds.py`."""
+
+    region: str
+    digest: str
+    connection: Mapping[str, Any]
+
+
+class Intent(_Resource[IntentArgs]):
+    """Records what an `up` is about to create in a region."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemovalsArgs:
+    """The inputs of `Removals`. See `provider/plan/kinds.py`."""
+
+    connections: Mapping[str, Any]
+    key_ids: Mapping[str, Any]
+
+
+class Removals(_Resource[RemovalsArgs]):
+    """Removes the buckets, identities, keys and settings that are no longer declared."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,7 +451,6 @@ class RegionProviderArgs:
     Attributes:
         other_endpoints: The endpoints of the region's other nodes, separated by spaces.
         authority: The region's CA certificate, or None for the public CAs.
-        declared_elsewhere: The contents to keep. See `provider/guards/shared_contents.py`.
     """
 
     endpoint: pulumi.Input[str]
@@ -434,7 +459,6 @@ class RegionProviderArgs:
     secret_access_key: pulumi.Input[str]
     other_endpoints: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
-    declared_elsewhere: str | None = None
 
 
 class RegionProvider(pulumi.ProviderResource):

@@ -63,7 +63,6 @@ from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.guards.restore_pause import RestorePauseKind
-from rucket_platform.provider.guards.shared_contents import SharedContents
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
@@ -73,6 +72,8 @@ from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
 from rucket_platform.provider.iam.policy import IamPolicyKind
 from rucket_platform.provider.iam.role import IamRoleKind
 from rucket_platform.provider.iam.user import IamUserKind
+from rucket_platform.provider.plan.kinds import IntentKind, RemovalsKind
+from rucket_platform.provider.plan.planner import LEDGER, Planner
 from rucket_platform.provider.properties import (
     UNKNOWN,
     Properties,
@@ -104,6 +105,7 @@ from rucket_platform.provider.services.monitoring import MonitoringKind, Monitor
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus
+from rucket_platform.topology.model import ROUTING_SETTINGS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -117,6 +119,18 @@ _LAYOUTS = {
     HostNodeKind.token: RegionLayout.from_node,
     HelmReleaseKind.token: RegionLayout.from_release,
 }
+# The kinds that a deployment only forgets, because `provider/plan` decides about their removal.
+_CONTENTS = frozenset(
+    kind.token
+    for kind in (
+        *(BucketKind, BucketRoutingKind, CopyKeyKind, UserKind, UserKeysKind, AccessKeyKind),
+        *(IamUserKind, IamGroupKind, IamRoleKind, IamPolicyKind, OidcProviderKind),
+    )
+)
+_IN_DEPLOYMENT = "rucket:platform:Deployment$rucket:platform:Region$"
+# The first ledger of a stack from an earlier release lacks these kinds.
+_NOT_IN_LAYOUTS = (BucketRoutingKind.token, CopyKeyKind.token)
+_IN_LEDGER = "in_ledger"
 _SERVICE_DIRECTORIES = {
     EndpointKind.token: layout.LOAD_BALANCER,
     MonitoringKind.token: layout.MONITORING,
@@ -141,8 +155,8 @@ class RucketProvider(Provider):
         self._substrate = substrate
         self._connection: Connection | None = None
         self._guard = DataGuard(HelmReleases())
-        self._shared = SharedContents({})
-        self._kinds = _by_token(_kinds(substrate, self._guard, None))
+        self._planner = Planner(HelmReleases())
+        self._kinds = _by_token(_kinds(substrate, self._guard, self._planner, None))
         # The resources that the program still declares. `pulumi up --replace` creates first,
         # which adopts the existing resource. It then deletes the old record with the same ID, in
         # this run or a later one, and that deletion must leave the resource alone.
@@ -164,7 +178,6 @@ class RucketProvider(Provider):
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
         """Bind this instance to a region if the configuration specifies an endpoint."""
         args = from_engine(request.args)
-        self._shared = SharedContents(args)
         given = [key for key in _CONNECTION_KEYS if args.get(key) is not None]
         if given and not is_unknown(args):
             missing = [key for key in _CONNECTION_KEYS if key not in given]
@@ -176,7 +189,7 @@ class RucketProvider(Provider):
                 authority=args.get("authority"),
             )
             self._connection = connection
-            self._kinds = _by_token(_kinds(self._substrate, self._guard, connection))
+            self._kinds = _by_token(_kinds(self._substrate, self._guard, self._planner, connection))
         return ConfigureResponse(accept_secrets=True, supports_preview=True)
 
     async def check(self, request: CheckRequest) -> CheckResponse:
@@ -196,6 +209,8 @@ class RucketProvider(Provider):
         stack, _ = _stack_and_project(request.urn)
         if erasure.ERASING_INPUTS & kind.inputs.keys() and self._in_stack_file(stack):
             inputs[erasure.IN_STACK_FILE] = True
+        if kind.token in _NOT_IN_LAYOUTS:
+            inputs[_IN_LEDGER] = True
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
             failures=[CheckFailure(key, reason) for key, reason in errors.items()],
@@ -293,14 +308,14 @@ class RucketProvider(Provider):
         return UpdateResponse(to_engine(new_state, kind.secrets))
 
     async def delete(self, request: DeleteRequest) -> None:
-        """Remove a resource, unless its replacement or another region has adopted it."""
+        """Remove a resource, unless its replacement has adopted it or the plan removes it."""
         if _key(request.urn, request.resource_id) in self._in_use:
             return
         kind = self._kind(request.type)
-        if self._shared.keeps(kind.token, request.resource_id):
-            _logger.warning("%s was kept, because another region declares it.", request.resource_id)
-            return
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
+        if kind.token in _CONTENTS and _IN_DEPLOYMENT in request.urn:
+            _report_unplanned(kind.token, request.resource_id, state)
+            return
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
         stack, project = _stack_and_project(request.urn)
@@ -308,8 +323,7 @@ class RucketProvider(Provider):
             consent = erasure.read_consent(current_stack_file(stack))
             if is_destroying():
                 erasure.require_stack_file(state, consent)
-            resource_name = request.urn.rpartition("::")[2]
-            state = erasure.permitted_state(kind.token, state, consent, resource_name)
+            state = erasure.permitted_state(kind.token, state, consent)
         delete = partial(_delete, kind, request.resource_id, state)
         if (placement := _placement(kind, state)) is None:
             await asyncio.to_thread(delete)
@@ -327,6 +341,8 @@ class RucketProvider(Provider):
                 ownership.check_claims(before, after, inputs[OWNER])
             self._guard.check_deployment(before, after)
             require_encryption_field(inputs)
+            if "contents" in inputs:
+                inputs[LEDGER] = self._planner.check(old, inputs)
             if not old and isinstance(catch_ups := self._kinds[CatchUpKind.token], CatchUpKind):
                 catch_ups.inspect_new_stack(after)
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
@@ -385,6 +401,19 @@ def _placement(kind: ResourceKind, values: Properties) -> Placement | None:
     return None
 
 
+def _report_unplanned(token: str, resource_id: str, state: Properties) -> None:
+    if token not in _NOT_IN_LAYOUTS or state.get(_IN_LEDGER) or is_destroying():
+        return
+    parts = [name for name in ROUTING_SETTINGS if state.get(name)]
+    if parts or token == CopyKeyKind.token:
+        _logger.warning(
+            "The `up` that upgrades a stack does not remove %s of bucket %s. To remove that, "
+            "declare it again for one `up`.",
+            ", ".join(parts) or f"the key {resource_id}",
+            state["bucket"],
+        )
+
+
 def _delete(kind: ResourceKind, resource_id: str, state: Properties) -> None:
     kind.delete(resource_id, state)
     if (erased := erasure.erased_data(kind.token, state)) is not None:
@@ -419,7 +448,7 @@ def _update(
 
 
 def _kinds(
-    substrate: Substrate, guard: DataGuard, connection: Connection | None
+    substrate: Substrate, guard: DataGuard, planner: Planner, connection: Connection | None
 ) -> tuple[ResourceKind, ...]:
     nodes, releases = NodeKind(substrate, guard.may_start_empty), HelmReleases()
     restarts = RestartLock()
@@ -443,6 +472,8 @@ def _kinds(
         RemovalGuardKind(),
         RestorePauseKind(),
         CatchUpKind(releases),
+        IntentKind(planner),
+        RemovalsKind(planner),
         BucketKind(connection),
         BucketRoutingKind(connection),
         CopySecretKind(),

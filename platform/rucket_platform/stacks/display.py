@@ -8,7 +8,6 @@ from pulumi.automation import EngineEvent, OpType, StepEventMetadata
 
 from rucket_platform.installation import scripts_directory
 from rucket_platform.provider.discovery import EXECUTABLE
-from rucket_platform.provider.guards.shared_contents import SharedContents
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,7 +82,6 @@ class EngineDisplay:
         self._progress = progress
         self._show = show
         self._declared_urns: set[str] = set()
-        self._shared: dict[str, SharedContents] = {}
         self.problems: list[str] = []
         self.change_count = 0
 
@@ -93,8 +91,6 @@ class EngineDisplay:
             step = event.resource_pre_event.metadata
             if step.op in (OpType.SAME, OpType.UPDATE):
                 self._declared_urns.add(step.urn)
-                if step.type == _PROVIDER and step.new is not None:
-                    self._shared[step.urn] = SharedContents(step.new.inputs or {})
             if step.type in _KINDS and step.op in _VERBS:
                 self._show(_title(step))
         elif event.res_outputs_event is not None:
@@ -124,9 +120,6 @@ class EngineDisplay:
         """
         if step.old is None:
             return False
-        shared = self._shared.get(step.old.provider.rpartition("::")[0])
-        if shared is not None and shared.keeps(step.type, step.old.id):
-            return True
         parent = step.old.parent
         is_in_region = parent.rpartition("::")[0].endswith(_REGION)
         is_region_removed = is_in_region and parent not in self._declared_urns

@@ -23,6 +23,7 @@ from rucket_platform.substrates.data_directories import (
 )
 
 KEYS = "access-keys.json"
+LEDGER = "ledger.json"
 MASTER_KEYS = "master-keys.json"
 _INSTALLATION_FILES = ("rucket.toml", "stack")
 
@@ -130,7 +131,7 @@ def write_claim(directory: str, data_dir: str | None, claim: Claim | None) -> No
     """Record the owner, or remove the deployment's records if `claim` is None."""
     root = Path(directory)
     if claim is None:
-        for name in (KEYS, MASTER_KEYS, CLAIM):
+        for name in (KEYS, LEDGER, MASTER_KEYS, CLAIM):
             (root / name).unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             root.rmdir()
@@ -146,15 +147,22 @@ def write_claim(directory: str, data_dir: str | None, claim: Claim | None) -> No
 
 def read_keys(directory: str) -> dict[str, Any]:
     """Return the saved access keys, or an empty dict if the file is missing or damaged."""
-    try:
-        return dict(json.loads(Path(directory, KEYS).read_bytes()))
-    except (FileNotFoundError, ValueError, TypeError):
-        return {}
+    return _read(Path(directory, KEYS))
 
 
 def write_keys(directory: str, document: dict[str, Any]) -> None:
     """Save access keys in a file that only its owner can read."""
     _write(Path(directory, KEYS), document, 0o600)
+
+
+def read_ledger(directory: str) -> dict[str, Any]:
+    """Return the stack's ledger, or an empty dict if the file is missing or damaged."""
+    return _read(Path(directory, LEDGER))
+
+
+def write_ledger(directory: str, document: dict[str, Any]) -> None:
+    """Save the stack's ledger."""
+    _write(Path(directory, LEDGER), document, 0o600)
 
 
 def read_master_keys(directory: str) -> FoundMasterKeys:
@@ -217,6 +225,13 @@ def _configured_data_dir(directory: str) -> str | None:
         return None if data_dir is None else str(data_dir)
     except (FileNotFoundError, ValueError, AttributeError, TypeError):
         return None
+
+
+def _read(path: Path) -> dict[str, Any]:
+    try:
+        return dict(json.loads(path.read_bytes()))
+    except (FileNotFoundError, ValueError, TypeError):
+        return {}
 
 
 def _write(path: Path, document: object, mode: int) -> None:

@@ -10,6 +10,7 @@
 ├── node.json                the stack, region and node that own this host
 ├── rucket-deployment.json   the ID of the deployment that owns this host
 ├── access-keys.json         the keys of the declared users, mode 0600
+├── ledger.json              the buckets and identities that the stack manages
 ├── mounts.json              the mount point of each directory that the node writes to
 ├── check-mounts             checks these mount points before each start
 ├── volumes, data_dir        the directories to mount into the container

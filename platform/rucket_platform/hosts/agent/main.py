@@ -33,6 +33,8 @@ ROUTES = (
     Route(messages.WRITE_CLAIM, sites.write_claim),
     Route(messages.READ_KEYS, sites.read_keys),
     Route(messages.WRITE_KEYS, sites.write_keys),
+    Route(messages.READ_LEDGER, sites.read_ledger),
+    Route(messages.WRITE_LEDGER, sites.write_ledger),
     Route(messages.READ_MASTER_KEYS, sites.read_master_keys),
     Route(messages.WRITE_MASTER_KEYS, sites.write_master_keys),
     Route(messages.PROXY_REQUEST, server.proxy_request),

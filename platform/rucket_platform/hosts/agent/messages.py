@@ -396,6 +396,8 @@ READ_KEYS = Operation[SiteRequest, dict[str, Any]]("read_keys", is_read_only=Tru
 READ_MASTER_KEYS = Operation[SiteRequest, FoundMasterKeys]("read_master_keys", is_read_only=True)
 WRITE_MASTER_KEYS = Operation[MasterKeysRequest, Empty]("write_master_keys")
 WRITE_KEYS = Operation[KeysRequest, Empty]("write_keys")
+READ_LEDGER = Operation[SiteRequest, dict[str, Any]]("read_ledger", is_read_only=True)
+WRITE_LEDGER = Operation[KeysRequest, Empty]("write_ledger")
 START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services")
 OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
     "observe_services", is_read_only=True

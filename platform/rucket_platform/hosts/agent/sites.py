@@ -43,6 +43,20 @@ def write_keys(request: KeysRequest) -> Empty:
     return {}
 
 
+def read_ledger(request: SiteRequest) -> dict[str, Any]:
+    """Return the stack's ledger. The ledger of another node's stack is not returned."""
+    if current_owner() not in (None, request["owner"]):
+        return {}
+    return site_files.read_ledger(request["directory"])
+
+
+def write_ledger(request: KeysRequest) -> Empty:
+    """Save the stack's ledger."""
+    _require_own_node(request)
+    site_files.write_ledger(request["directory"], request["document"])
+    return {}
+
+
 def read_master_keys(request: SiteRequest) -> site_files.FoundMasterKeys:
     """Return the node's master keys."""
     _require_own_node(request)

@@ -6,13 +6,14 @@ is replaced with a new key. Keys that the stack did not create are left unchange
 
 from __future__ import annotations
 
-import logging
+from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
-from rucket_platform.errors import ResourceRefused, ServerUnreachable
+from rucket_platform.errors import ResourceRefused, ServerUnreachable, SubstrateError
 from rucket_platform.provider.contents.access_key import derive_key
+from rucket_platform.provider.known_keys import existing_keys, known_keys, report_unmanaged
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 _Key = dict[str, str]
-
-_logger = logging.getLogger(__name__)
 
 
 class UserKeysKind:
@@ -85,7 +84,9 @@ class UserKeysKind:
             return ReadResult(state, inputs)
         if record is None:
             return None
-        keys = _existing(state["access_keys"], record.access_key_ids)
+        keys = existing_keys(state["access_keys"], record.access_key_ids)
+        with suppress(SubstrateError):
+            keys = known_keys(keys, lambda: self._saved_keys(inputs), record.access_key_ids)
         return ReadResult({**state, "access_keys": keys, "key_count": len(keys)}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
@@ -103,20 +104,14 @@ class UserKeysKind:
             numbers = range(1, count + len(existing) + 1)
             derived = [asdict(derive_key(connection, resource_id, number)) for number in numbers]
             known = [*self._saved_keys(inputs), *known, *derived]
-        keys = _existing(known, existing)
+        keys = known_keys(known, lambda: self._saved_keys(inputs), existing)
         # A key that the other region has just deleted may still exist here.
         own_ids = _ids(keys) - _ids([*(shared or ()), *state.get("shared", ())])
         if shared is not None and not own_ids and admin.geo_status().is_joined:
             keys = shared[:count]
         else:
-            unknown = sorted(set(existing) - _ids(keys))
-            if unknown and len(keys) < count:
-                _logger.warning(
-                    "User %s also has access keys that the stack does not manage: %s. Delete any "
-                    "that you no longer need with `rucket admin access-key delete`.",
-                    resource_id,
-                    ", ".join(unknown),
-                )
+            if len(keys) < count:
+                report_unmanaged(resource_id, keys, existing)
             while len(keys) > count:
                 admin.delete_access_key(resource_id, keys.pop(0)["access_key_id"])
             while len(keys) < count:
@@ -134,12 +129,3 @@ class UserKeysKind:
 
 def _ids(keys: Iterable[_Key]) -> set[str]:
     return {key["access_key_id"] for key in keys}
-
-
-def _existing(keys: Iterable[_Key], access_key_ids: tuple[str, ...]) -> list[_Key]:
-    """Return the keys that the server has, in order and without duplicates."""
-    found: dict[str, _Key] = {}
-    for key in keys:
-        if key.get("access_key_id") in access_key_ids:
-            found.setdefault(key["access_key_id"], key)
-    return list(found.values())

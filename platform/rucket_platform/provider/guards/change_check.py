@@ -1,7 +1,8 @@
 """Two resources that reject an unsafe change to a deployment before anything is modified.
 
 Every resource of a deployment waits for its `ChangeCheck`, whose inputs are the layouts of the
-regions. The engine passes the previous and the new inputs to the provider's `Check`.
+regions and their contents. The engine passes the previous and the new inputs to the provider's
+`Check`.
 
 The `RemovalGuard` depends on resources such as the deployment's credentials, buckets and users, so
 the engine must delete the guard before it can delete them. If the deployment is dropped from the
@@ -60,7 +61,10 @@ class ChangeCheckKind(RecordKind):
     """`rucket:platform:ChangeCheck`. Each element of `layouts` is a `RegionLayout`."""
 
     token = "rucket:platform:ChangeCheck"
-    inputs: Mapping[str, bool] = {"layouts": True, "owner": False, "declared_keys": False}
+    inputs: Mapping[str, bool] = {
+        "layouts": True,
+        **dict.fromkeys(("owner", "declared_keys", "contents"), False),
+    }
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Always report no change. The engine still records the new inputs."""

@@ -43,7 +43,7 @@ class RegionLayout:
         hosts: The properties of each node's host.
         volumes: The chart values that decide which volumes the pods use.
         buckets: For each declared bucket, whether removing the declaration deletes the objects.
-            Only earlier releases read this field from the state.
+            A state without a ledger has no other record of the buckets.
         identities: The declared accounts and IAM resources, such as ``groups/ops``, in lower case.
     """
 
@@ -179,7 +179,7 @@ class DeployedRegion:
         """
         if self._layout.namespace is not None:
             return self._layout.release.pods.geo_status()
-        return self._first_admin().geo_status()
+        return self.first_admin().geo_status()
 
     def mark_first_deployment(self) -> None:
         """Tell the region that no other region has data.
@@ -190,10 +190,15 @@ class DeployedRegion:
         if self._layout.namespace is not None:
             self._layout.release.pods.mark_first_deployment()
         else:
-            self._first_admin().mark_first_deployment()
+            self.first_admin().mark_first_deployment()
 
-    def _first_admin(self) -> AdminClient:
-        """Ask one node at a time, because a large region is polled during its whole catch-up."""
+    def first_admin(self) -> AdminClient:
+        """Return a client for a ready node outside Kubernetes.
+
+        Raises:
+            SubstrateError: No node is ready.
+        """
+        # One node is asked at a time, because a large region is polled during its whole catch-up.
         for name in self._names:
             if self._peers.ready([name]) and (admin := self._peers.admin(name)) is not None:
                 return admin

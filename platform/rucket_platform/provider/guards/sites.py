@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import re
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -63,6 +63,16 @@ class LocalSite:
         with self._errors():
             site_files.write_keys(self.directory, document)
 
+    def read_ledger(self) -> dict[str, Any]:
+        """Return the stack's ledger."""
+        with self._errors():
+            return site_files.read_ledger(self.directory)
+
+    def write_ledger(self, document: dict[str, Any]) -> None:
+        """Save the stack's ledger."""
+        with self._errors():
+            site_files.write_ledger(self.directory, document)
+
     def read_master_keys(self) -> FoundMasterKeys:
         """Return the master keys."""
         with self._errors():
@@ -112,6 +122,15 @@ class HostSite:
         """Save access keys."""
         request: messages.KeysRequest = {**self._request, "document": document}
         call(self.host, messages.WRITE_KEYS, request)
+
+    def read_ledger(self) -> dict[str, Any]:
+        """Return the stack's ledger."""
+        return call(self.host, messages.READ_LEDGER, self._request)
+
+    def write_ledger(self, document: dict[str, Any]) -> None:
+        """Save the stack's ledger."""
+        request: messages.KeysRequest = {**self._request, "document": document}
+        call(self.host, messages.WRITE_LEDGER, request)
 
     def read_master_keys(self) -> FoundMasterKeys:
         """Return the master keys."""
@@ -177,6 +196,7 @@ class KubernetesSite:
             self._write(self._claim_name, claim, exists=bool(expected))
         if claim is None or (claim["status"] == "stopped" and not claim["expects_data"]):
             names = [self._keys_name] if claim else [self._keys_name, self._claim_name]
+            names.append(self._ledger_name)
             # The deployment never erases a volume that the operator has created.
             if claim is None or not self.inspect()["has_data"]:
                 names.append(master_keys_secret(self.pods.release))
@@ -189,6 +209,16 @@ class KubernetesSite:
     def write_keys(self, document: dict[str, Any]) -> None:
         """Save access keys."""
         self._write(self._keys_name, document, exists=bool(self.read_secret(self._keys_name)))
+
+    def read_ledger(self) -> dict[str, Any]:
+        """Return the stack's ledger."""
+        with suppress(ValueError, TypeError):
+            return dict(json.loads(self.read_secret(self._ledger_name).get("document", b"{}")))
+        return {}
+
+    def write_ledger(self, document: dict[str, Any]) -> None:
+        """Save the stack's ledger. A Secret needs no permission that a deployment lacks."""
+        self._write(self._ledger_name, document, exists=bool(self.read_secret(self._ledger_name)))
 
     def read_master_keys(self) -> FoundMasterKeys:
         """Return the master keys."""
@@ -218,6 +248,10 @@ class KubernetesSite:
     @property
     def _keys_name(self) -> str:
         return f"{self.pods.release}.rucket-access-keys"
+
+    @property
+    def _ledger_name(self) -> str:
+        return f"{self.pods.release}.rucket-ledger"
 
     def _get(self, *arguments: str) -> dict[str, Any]:
         text = self.pods.kubectl("get", *arguments, "--ignore-not-found", "--output=json")

@@ -86,8 +86,7 @@ class IamRecordKind(ABC):
         """Read the record. If the region is down, keep the recorded state."""
         try:
             with self._iam() as iam:
-                record = self._find(iam, resource_id)
-                if record is None or not self._is_managed(record):
+                if (record := self.find_managed(iam, resource_id)) is None:
                     return None
                 observed = {self.key: resource_id, **self._observe(iam, record, inputs)}
         except ServerUnreachable:
@@ -117,9 +116,17 @@ class IamRecordKind(ABC):
         """Delete the record, unless it has since been recreated outside a stack."""
         del state
         with self._iam() as iam:
-            record = self._find(iam, resource_id)
-            if record is not None and self._is_managed(record):
+            if (record := self.find_managed(iam, resource_id)) is not None:
                 self._delete(iam, record)
+
+    def find_managed(self, iam: IamClient, name: str) -> Properties | None:
+        """Return IAM's description of the record, unless it is absent or no stack created it."""
+        record = self._find(iam, name)
+        return record if record is not None and self._is_managed(record) else None
+
+    def describe(self, iam: IamClient, record: Properties) -> Properties:
+        """Return the attributes of a record as the fields of a stack file."""
+        return self._observe(iam, record, {})
 
     def _iam(self) -> IamClient:
         return IamClient(require_connection(self._connection))

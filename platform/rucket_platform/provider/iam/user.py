@@ -1,9 +1,8 @@
 """`rucket:platform:IamUser`: a user in the root account, with a policy and access keys.
 
 The resource's ID is the user's name. The server generates the keys and reveals each secret only
-once, so the stack's state and its `KeyBackup` are the only records of them. The resource owns all
-of the user's keys and deletes any key that is not recorded, such as one left by an interrupted
-update.
+once, so the stack's state and its `KeyBackup` are the only records of them. A key that is in
+neither record is left unchanged.
 
 Attachments, the boundary and tags are managed only if they are declared, or were declared at the
 last update. Otherwise, any values that were set manually are left unchanged.
@@ -11,27 +10,25 @@ last update. Otherwise, any values that were set manually are left unchanged.
 
 from __future__ import annotations
 
-import logging
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.iam import POLICY_NAME, IamClient
-from rucket_platform.errors import ServerUnreachable
+from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.provider.iam.attributes import Permissions, apply_tags, tags_of
 from rucket_platform.provider.iam.record import require_managed
+from rucket_platform.provider.known_keys import existing_keys, known_keys, report_unmanaged
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.clients.iam import IamUserRecord
 
 _OPTIONAL = ("policies", "boundary", "tags")
-
-_logger = logging.getLogger(__name__)
 
 
 class IamUserKind:
@@ -93,7 +90,10 @@ class IamUserKind:
             if not state:
                 raise
             return ReadResult(state, inputs)
-        keys = _known_keys(state, record)
+        try:
+            keys = self._known_keys(state, inputs, record)
+        except SubstrateError:
+            keys = existing_keys(state.get("access_keys", ()), record.access_key_ids)
         observed = {
             "user": resource_id,
             "policy": record.policy,
@@ -114,19 +114,11 @@ class IamUserKind:
                 "IAM user", resource_id, stored_name, is_managed=record.path == IAM_PATH
             )
             _apply(iam, record, inputs, _declared(state) | _declared(inputs))
-            if record.access_key_ids and not state:
-                state = {"access_keys": self._saved_keys(inputs)}
-            known = _known_keys(state, record)
-            keys = known[-count:] if count else []
-            for access_key_id in {*record.access_key_ids} - {key["access_key_id"] for key in keys}:
-                iam.delete_access_key(resource_id, access_key_id)
-                if all(key["access_key_id"] != access_key_id for key in known):
-                    _logger.warning(
-                        "Deleted access key %s of IAM user %s, because the stack has no record of "
-                        "that key. Switch its clients to a key from the stack's outputs.",
-                        access_key_id,
-                        resource_id,
-                    )
+            keys = self._known_keys(state, inputs, record)
+            if len(keys) < count:
+                report_unmanaged(resource_id, keys, record.access_key_ids)
+            while len(keys) > count:
+                iam.delete_access_key(resource_id, keys.pop(0)["access_key_id"])
             keys += [asdict(iam.create_access_key(resource_id)) for _ in range(count - len(keys))]
         return {**inputs, "user_id": record.user_id, "access_keys": keys}
 
@@ -137,6 +129,18 @@ class IamUserKind:
             record = iam.find_user(resource_id)
             if record is not None and record.path == IAM_PATH:
                 iam.delete_user(resource_id)
+
+    def reset(self, name: str, settings: Collection[str]) -> None:
+        """Remove the user's `policies`, `boundary` or `tags`."""
+        with self._iam() as iam:
+            if (record := iam.find_user(name)) is not None and record.path == IAM_PATH:
+                _apply(iam, record, {"policy": record.policy}, set(settings))
+
+    def _known_keys(
+        self, state: Properties, inputs: Properties, record: IamUserRecord
+    ) -> list[dict[str, str]]:
+        recorded = state.get("access_keys", ())
+        return known_keys(recorded, lambda: self._saved_keys(inputs), record.access_key_ids)
 
     def _iam(self) -> IamClient:
         return IamClient(require_connection(self._connection))
@@ -173,8 +177,3 @@ def _apply(iam: IamClient, record: IamUserRecord, inputs: Properties, managed: s
         permissions.apply_attached(inputs.get("policies") or ())
     if boundary is None and "boundary" in managed:
         permissions.delete_boundary()
-
-
-def _known_keys(state: Properties, record: IamUserRecord) -> list[dict[str, str]]:
-    keys = state.get("access_keys", [])
-    return [key for key in keys if key["access_key_id"] in record.access_key_ids]

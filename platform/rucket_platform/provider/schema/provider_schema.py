@@ -30,6 +30,9 @@ _TYPES: dict[str, dict[str, object]] = {
     "chart_secrets": {"type": "array", "items": _ANY},
     "client_ids": {"type": "array", "items": _TEXT},
     "command": {"type": "array", "items": _TEXT},
+    "connection": {"type": "object", "additionalProperties": _ANY},
+    "connections": {"type": "object", "additionalProperties": _ANY},
+    "contents": {"type": "object", "additionalProperties": _ANY},
     "document": _ANY,
     "declared_keys": {"type": "object", "additionalProperties": _ANY},
     "endpoints": {"type": "array", "items": _TEXT},
@@ -42,6 +45,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "inherited": {"type": "array", "items": _ANY},
     "is_record": {"type": "boolean"},
     "key_count": {"type": "integer"},
+    "key_ids": {"type": "object", "additionalProperties": _ANY},
     "key_version": {"type": "integer"},
     "layout": {"type": "object", "additionalProperties": _ANY},
     "layouts": {"type": "array", "items": _ANY},
@@ -73,7 +77,7 @@ _TYPES: dict[str, dict[str, object]] = {
 def schema(kinds: Iterable[ResourceKind]) -> str:
     """Return the schema as JSON."""
     texts = ("endpoint", "other_endpoints", "s3_region", "access_key_id", "authority")
-    connection = dict.fromkeys((*texts, "declared_elsewhere"), _TEXT)
+    connection = dict.fromkeys(texts, _TEXT)
     connection["secret_access_key"] = {"type": "string", "secret": True}  # type: ignore[dict-item]
     return json.dumps(
         {

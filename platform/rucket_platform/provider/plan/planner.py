@@ -1,0 +1,297 @@
+"""Plans, records and carries out the removals of one Pulumi run."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from rucket_platform.clients.admin import AdminClient
+from rucket_platform.clients.connection import Connection
+from rucket_platform.errors import PlatformError, ResourceRefused
+from rucket_platform.invocation import command
+from rucket_platform.provider.guards.change_check import layouts_of
+from rucket_platform.provider.guards.ownership import ADOPT_REGIONS
+from rucket_platform.provider.guards.region_layout import DeployedRegion
+from rucket_platform.provider.guards.sites import credentials_in_kubernetes
+from rucket_platform.provider.plan import storage
+from rucket_platform.provider.plan.declarations import first_ledger
+from rucket_platform.provider.plan.execution import await_delivery, carry_out
+from rucket_platform.provider.plan.ledger import (
+    Kind,
+    OnRemoval,
+    RegionLedger,
+    combined,
+    decode,
+    decode_entry,
+    encode,
+    merged,
+)
+from rucket_platform.provider.plan.observation import copy_backlog, copy_link, read_contents
+from rucket_platform.provider.plan.planning import Action, Plan, make_plan
+from rucket_platform.provider.plan.recording import (
+    finished,
+    is_recorded,
+    with_intent,
+    with_replicas,
+)
+from rucket_platform.provider.plan.situation import Contents, Situation
+from rucket_platform.provider.removal.region_removal import lost_regions
+from rucket_platform.provider.resource_kind import require_connection
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rucket_platform.provider.guards.region_layout import RegionLayout
+    from rucket_platform.provider.plan.ledger import Ledger
+    from rucket_platform.provider.properties import Properties
+    from rucket_platform.substrates.helm_releases import HelmReleases
+
+    KeyIds = Mapping[str, Mapping[str, Sequence[str]]]
+
+LEDGER: Final = "ledger"
+"""The input in which a `ChangeCheck` keeps the state's copy of the ledger."""
+
+_NOTHING_REMOVED: Final = "No bucket or identity was removed."
+
+_logger = logging.getLogger(__name__)
+
+
+class Planner:
+    """The plan of the running engine. `check` must come first."""
+
+    def __init__(self, releases: HelmReleases) -> None:
+        self._releases = releases
+        self._lock = threading.Lock()
+        self._layouts: dict[str, RegionLayout] = {}
+        self._removed: list[RegionLayout] = []
+        self._situation: Situation | None = None
+        self._plan = Plan()
+        self._copies: list[Ledger] = []
+
+    # --- Before anything changes
+
+    def check(self, old: Properties, inputs: Properties) -> Properties:
+        """Announce the plan for the inputs of a `ChangeCheck`, and return the ledger.
+
+        Raises:
+            ResourceRefused: The change is unsafe.
+        """
+        self._layouts = {layout.name: layout for layout in layouts_of(inputs)}
+        self._removed = [each for each in layouts_of(old) if each.name not in self._layouts]
+        declared = {
+            name: [decode_entry(entry) for entry in region.get("entries", ())]
+            for name, region in inputs["contents"].items()
+        }
+        situation = Situation(
+            {},
+            declared,
+            any(layout.replicas for layout in self._layouts.values()),
+            lost=lost_regions(),
+            adopted=frozenset(os.environ.get(ADOPT_REGIONS, "").split()),
+        )
+        situation = replace(situation, ledger=self._load(old, situation))
+        admins = {}
+        if situation.ledger:
+            found = {name: self._running(name, inputs["contents"][name]) for name in declared}
+            admins = {name: admin for name, admin in found.items() if admin is not None}
+        situation, _ = _observed(situation, admins)
+        self._situation = situation = replace(situation, ledger=with_replicas(situation))
+        self._plan = make_plan(situation)
+        if self._plan.refusals:
+            raise ResourceRefused("\n".join([*self._plan.refusals, "Nothing was changed."]))
+        for removal in self._plan.removals:
+            _logger.warning("Plan: %s", removal)
+        for note in self._plan.notes:
+            _logger.warning("%s", note)
+        return encode(situation.ledger)
+
+    def _load(self, old: Properties, situation: Situation) -> Ledger:
+        layouts, before = list(self._layouts.values()), layouts_of(old)
+        self._copies = storage.read_copies(layouts)
+        ledger = merged([*self._copies, decode(old.get(LEDGER) or {})])
+        shared = storage.saved_key_ids(layouts) if situation.replicates else None
+        saved = {
+            layout.name: storage.saved_key_ids([layout]) if shared is None else shared
+            for layout in layouts
+        }
+        if not ledger and before:
+            names = {user.lower(): user for users in saved.values() for user in users}
+            names |= {
+                entry.name.lower(): entry.name
+                for entry in situation.declared_anywhere.values()
+                if entry.kind is Kind.ACCOUNT and entry.name.lower() not in names
+            }
+            ledger = first_ledger(before, self._layouts, names)
+        elif before and LEDGER not in old:
+            ledger = _after_earlier_release(ledger, before)
+        elif not ledger:
+            _report_unknown_users(situation, saved)
+        generation = max((part.generation for part in ledger.values()), default=0)
+        for name, users in saved.items():
+            if users:
+                part = ledger.get(name, RegionLedger(generation))
+                ledger[name] = storage.with_saved_keys(part, situation.declared[name], users)
+        return ledger
+
+    def _running(self, name: str, region: Properties) -> AdminClient | None:
+        """Connect to a region as it runs before this `up`, whose keys are not known yet."""
+        layout = self._layouts[name]
+        with suppress(PlatformError, KeyError):
+            if layout.namespace is None:
+                return DeployedRegion(layout, self._releases).first_admin()
+            endpoint, keys = region["endpoint"], credentials_in_kubernetes(region["chart_secret"])
+            pair = keys["access_key_id"], keys["secret_access_key"]
+            return AdminClient(Connection(endpoint, layout.s3_region, *pair))
+        return None
+
+    def has_work(self, key_ids: KeyIds) -> bool:
+        """Whether `finish` may remove or record anything. False during a refresh."""
+        if (situation := self._situation) is None:
+            return False
+        ledger = finished(situation, key_ids)
+        if self._plan.removals or not is_recorded(ledger, self._copies):
+            return True
+        # A restore can have brought deleted keys back to a region that is not running yet.
+        return any(part.revoked and name not in situation.contents for name, part in ledger.items())
+
+    # --- Once the nodes run
+
+    def record_intent(self, region: str, connection: Connection) -> None:
+        """Record what the run is about to create in a region."""
+        with self._lock:
+            admins = {region: AdminClient(require_connection(connection))}
+            situation, problems = _observed(self._checked(), admins)
+            if problems:
+                raise ResourceRefused(_not_responding(problems))
+            # The region may not have been running when the plan was made.
+            if refusals := make_plan(situation, [region]).refusals:
+                raise ResourceRefused("\n".join([*refusals, _NOTHING_REMOVED]))
+            for entry in situation.declared[region]:
+                is_known = entry.thing in situation.recorded(region)
+                if entry.thing in situation.contents[region].found and not is_known:
+                    _logger.warning("Adopted %s, which region %s already had.", entry, region)
+            ledger = with_intent(situation, region)
+            storage.write_copies([self._layouts[region]], ledger)
+            self._situation = replace(self._checked(), ledger=ledger)
+
+    def finish(self, connections: Mapping[str, Connection], key_ids: KeyIds) -> None:
+        """Plan again with what the regions have now, carry out the plan, and save the ledger.
+
+        Raises:
+            ResourceRefused: A removal has become unsafe, or has failed.
+        """
+        layouts, checked = list(self._layouts.values()), self._checked()
+        ledger = merged([checked.ledger, *storage.read_copies(layouts)])
+        ready = {name: require_connection(each) for name, each in connections.items()}
+        admins = {name: AdminClient(connection) for name, connection in ready.items()}
+        situation, problems = _observed(replace(checked, ledger=ledger), admins)
+        plan = make_plan(situation)
+        joined = [name for name in situation.contents if situation.is_joined(name)]
+        silent = {step.region for step in plan.removals} - situation.contents.keys()
+        if silent and not (situation.replicates and joined):
+            unknown = "it has no `endpoint`"
+            raise ResourceRefused(_not_responding({it: problems.get(it, unknown) for it in silent}))
+        if refusals := plan.refusals or self._unannounced_erasures(plan):
+            raise ResourceRefused("\n".join([*refusals, _NOTHING_REMOVED]))
+        kept = {key for users in key_ids.values() for keys in users.values() for key in keys}
+        for step in (each for each in plan.removals if each.region not in silent):
+            peers = [
+                ready[name] for name in joined if step.region in joined and name != step.region
+            ]
+            carry_out(step, ready[step.region], peers, kept)
+        if silent:
+            await_delivery(ready[joined[0]], {it: self._layouts[it].s3_region for it in silent})
+        storage.write_copies(layouts, finished(situation, key_ids))
+        storage.erase_saved_keys(each for each in self._removed if each.replicas)
+
+    def _unannounced_erasures(self, plan: Plan) -> list[str]:
+        announced = {it.entry.name for it in self._plan.removals if it.action is Action.ERASE}
+        return [
+            f"The plan did not include this step: {step}. Review `{command('preview')}`, and run "
+            "`up` again."
+            for step in plan.removals
+            if step.action is Action.ERASE and step.entry.name not in announced
+        ]
+
+    def _checked(self) -> Situation:
+        if self._situation is None:
+            raise ResourceRefused(
+                "The deployment's changes were not checked in this run. Run `up` without "
+                "`--target` or `--exclude`."
+            )
+        return self._situation
+
+
+def _observed(
+    situation: Situation, admins: Mapping[str, AdminClient]
+) -> tuple[Situation, dict[str, str]]:
+    """Add the contents of the regions. Also return why any of them could not be read."""
+    contents, problems = {}, {}
+    for name, admin in admins.items():
+        # It is not known yet whether the region shares its contents.
+        parts = situation.ledger.items()
+        recorded = [it for key, part in parts for it in part.entries if key == name or it.is_shared]
+        if situation.replicates:
+            recorded = [it for _, part in parts for it in part.entries]
+        entries = combined((*recorded, *situation.declared[name], *situation.revoked(name)))
+        declared = (
+            situation.declared_anywhere if situation.replicates else situation.declared_in[name]
+        )
+        try:
+            contents[name] = read_contents(admin, entries.values(), declared)
+        except PlatformError as error:
+            problems[name] = str(error)
+    situation = replace(situation, contents=contents)
+    with_backlogs = {name: _with_backlogs(situation, name, admins) for name in contents}
+    return replace(situation, contents=with_backlogs), problems
+
+
+def _with_backlogs(situation: Situation, name: str, admins: Mapping[str, AdminClient]) -> Contents:
+    """Ask the source of each removed copy what it has not sent."""
+    found = dict(situation.contents[name].found)
+    for key, entry in situation.recorded(name).items():
+        if entry.kind is Kind.COPY_KEY and key in found and key not in situation.declared_in[name]:
+            link = copy_link(entry)
+            with suppress(PlatformError, KeyError):  # The source may have lost the bucket.
+                found[key] = replace(found[key], backlog=copy_backlog(admins[link.source], link))
+    return replace(situation.contents[name], found=found)
+
+
+def _after_earlier_release(ledger: Ledger, layouts: Sequence[RegionLayout]) -> Ledger:
+    """An earlier release may have deleted a bucket, whose name someone else has reused since."""
+    known = {name for layout in layouts for name in layout.buckets}
+    return {
+        region: replace(
+            part,
+            entries=tuple(
+                replace(entry, on_removal=OnRemoval.KEEP)
+                if entry.kind is Kind.BUCKET and entry.name not in known
+                else entry
+                for entry in part.entries
+            ),
+        )
+        for region, part in ledger.items()
+    }
+
+
+def _report_unknown_users(situation: Situation, saved: Mapping[str, Mapping[str, object]]) -> None:
+    """Saved keys do not show whether an earlier release has left a user in place on purpose."""
+    declared = {entry.name for entry in situation.declared_anywhere.values()}
+    for user in sorted({name for users in saved.values() for name in users} - declared):
+        _logger.warning(
+            "An earlier release deployed user %s, which is no longer declared. If the user still "
+            "exists, its keys still work. To delete it, declare it for one `up`, and remove it.",
+            user,
+        )
+
+
+def _not_responding(problems: Mapping[str, str]) -> str:
+    return " ".join(
+        f"The buckets and identities of region {name} cannot be read: {problem.rstrip('.')}. Fix "
+        "the cause, and run `up` again."
+        for name, problem in sorted(problems.items())
+    )

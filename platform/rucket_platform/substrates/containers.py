@@ -81,7 +81,14 @@ _LOG_OPTIONS = {"max-size": "16m", "max-file": "2"}
 
 
 class Containers:
-    """The substrate that runs nodes in a local container engine."""
+    """The substrate that runs nodes in a local container engine.
+
+    Args:
+        failed_nodes: See `LocalPeers`.
+    """
+
+    def __init__(self, failed_nodes: set[Path] | None = None) -> None:
+        self._failed_nodes = failed_nodes
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Start or restart the node as planned. See `Substrate`."""
@@ -92,6 +99,7 @@ class Containers:
                 plan,
                 lambda: _observe(engine, plan),
                 lambda: self._restart(engine, plan, files),
+                LocalPeers(plan.directory, self._failed_nodes),
             )
 
     def observe(self, plan: NodePlan) -> Observation:

@@ -49,7 +49,14 @@ _OBSERVE_TIMEOUT_S = 10.0
 
 
 class LocalProcesses:
-    """The substrate that runs nodes as processes on this machine."""
+    """The substrate that runs nodes as processes on this machine.
+
+    Args:
+        failed_nodes: See `LocalPeers`.
+    """
+
+    def __init__(self, failed_nodes: set[Path] | None = None) -> None:
+        self._failed_nodes = failed_nodes
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Start or restart the node as planned. See `Substrate`."""
@@ -59,7 +66,10 @@ class LocalProcesses:
             if plan.certificate is not None:
                 write_certificate(plan.directory, plan.certificate)
             observation = ensure_rolling(
-                plan, lambda: self.observe(plan), lambda: self._restart(plan, files)
+                plan,
+                lambda: self.observe(plan),
+                lambda: self._restart(plan, files),
+                LocalPeers(plan.directory, self._failed_nodes),
             )
             if plan.certificate is None:
                 remove_certificate(plan.directory)

@@ -30,12 +30,13 @@ class LocalSubstrate:
     """
 
     def __init__(self) -> None:
-        self._processes = LocalProcesses()
-        self._containers = Containers()
+        self._failed_nodes: set[Path] = set()
+        self._processes = LocalProcesses(self._failed_nodes)
+        self._containers = Containers(self._failed_nodes)
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Start or restart the node as planned. See `Substrate`."""
-        peers = LocalPeers(plan.directory)
+        peers = LocalPeers(plan.directory, self._failed_nodes)
         disks = _LocalDisks(self, plan, self._run)
         # These changes stop the node before the restart, which normally validates the settings.
         data_dir = peers.settings(plan.name).get("storage", {}).get("data_dir")
@@ -52,7 +53,8 @@ class LocalSubstrate:
         if _in_container(plan.directory) == (plan.image is not None):
             return planned.ensure(plan)
         # The process or container must release its ports and data before its successor starts.
-        disks, peers = _LocalDisks(self, plan, self._run), LocalPeers(plan.directory)
+        disks = _LocalDisks(self, plan, self._run)
+        peers = LocalPeers(plan.directory, self._failed_nodes)
         with wait_to_restart(plan, peers) if disks.is_running() else nullcontext():
             disks.stop()
             return planned.ensure(plan)

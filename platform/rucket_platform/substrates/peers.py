@@ -12,6 +12,7 @@ import httpx
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import is_node_ready
+from rucket_platform.errors import SubstrateError
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.node_files import NodeFiles
 
@@ -39,10 +40,10 @@ class Peers(Protocol):
         """Why the node's host did not respond to the last request, and how to proceed."""
 
     def region_lock(self) -> AbstractContextManager[None]:
-        """The lock that allows only one node of this region to restart at a time."""
+        """The lock that a cluster node holds while it restarts. It excludes all other nodes."""
 
     def deployment_lock(self) -> AbstractContextManager[None]:
-        """The lock that allows only one single-server region to restart at a time."""
+        """The lock that a single server holds while it restarts. It excludes all other nodes."""
 
 
 class LocalPeers:
@@ -50,10 +51,13 @@ class LocalPeers:
 
     Args:
         directory: The directory of one of the nodes.
+        failed_nodes: The directories of the nodes whose update has failed in this run. The lock
+            adds this node if its update fails.
     """
 
-    def __init__(self, directory: Path) -> None:
-        self._region = directory.parent
+    def __init__(self, directory: Path, failed_nodes: set[Path] | None = None) -> None:
+        self._directory, self._region = directory, directory.parent
+        self._failed_nodes = set() if failed_nodes is None else failed_nodes
 
     def settings(self, name: str) -> Mapping[str, Any]:
         """See `Peers`."""
@@ -86,11 +90,30 @@ class LocalPeers:
 
     def region_lock(self) -> AbstractContextManager[None]:
         """See `Peers`."""
-        return locked(self._region)
+        return self.deployment_lock()
 
-    def deployment_lock(self) -> AbstractContextManager[None]:
+    @contextmanager
+    def deployment_lock(self) -> Iterator[None]:
         """See `Peers`."""
-        return locked(self._region.parent)
+        with locked(self._region.parent):
+            self._require_no_outage_elsewhere()
+            try:
+                yield
+            except SubstrateError:
+                self._failed_nodes.add(self._directory)
+                raise
+
+    def _require_no_outage_elsewhere(self) -> None:
+        """Keep a faulty change out of further regions. Within a region, `ok-to-stop` decides."""
+        for node in sorted(self._failed_nodes):
+            region = node.parent
+            is_elsewhere = region != self._region and region.parent == self._region.parent
+            if is_elsewhere and not LocalPeers(node).ready([node.name]):
+                raise SubstrateError(
+                    f"node {self._region.name}/{self._directory.name} was left unchanged, because "
+                    f"the update of {region.name}/{node.name} failed. Fix that failure, and run "
+                    "`up` again."
+                )
 
 
 def admin_client(

@@ -1,6 +1,6 @@
 """Rolling restarts: stops one node at a time, and only while the cluster can tolerate the outage.
 
-A cluster node is stopped only while it holds the region's lock and `ok-to-stop` passes. The node
+A cluster node is stopped only while it holds the restart lock and `ok-to-stop` passes. The node
 keeps the lock until it is ready again or has failed. After a failure, `ok-to-stop` fails for the
 other nodes, so they keep serving with their old settings.
 
@@ -8,8 +8,8 @@ A node that is not running does not wait for the lock. Nodes also do not wait if
 cluster is ready, because there is no service to protect and a node cannot become ready without its
 peers.
 
-Single-server regions that replicate to each other are restarted one at a time, so that at least one
-region is always available.
+All regions of a deployment share the lock, and single servers take it too. Clients can therefore
+fail over to any other region, whether it replicates or has copies of their buckets.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
-from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.substrates.blockers import when_unblocked
 from rucket_platform.substrates.cluster_checks import stop_blocker
 from rucket_platform.substrates.peers import LocalPeers
@@ -104,7 +103,7 @@ def wait_to_restart(plan: NodePlan, peers: Peers) -> Iterator[bool]:
     Raises:
         SubstrateError: The node cannot be stopped safely.
     """
-    if _is_replicating_single_server(plan):
+    if not plan.settings.sections.get(CLUSTER):
         with peers.deployment_lock():
             yield False
     elif _have_several_nodes_lost_their_settings(plan, peers):
@@ -183,11 +182,6 @@ def _is_as_planned(observation: Observation) -> bool:
     return observation == Observation(NodeStatus.RUNNING, ConfigStatus.AS_DECLARED, observation.pid)
 
 
-def _is_replicating_single_server(plan: NodePlan) -> bool:
-    planned = plan.settings.sections
-    return bool(planned.get(GEO)) and not planned.get(CLUSTER)
-
-
 def _current_settings(plan: NodePlan, peers: Peers) -> Mapping[str, Any]:
     """Return a running node's settings. If its file is gone, assume the planned settings."""
     return peers.settings(plan.name) or plan.settings.sections
@@ -211,10 +205,7 @@ def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
     """
     planned = plan.settings.sections
     current = _current_settings(plan, peers)
-    if (
-        not planned.get(CLUSTER)
-        or current.get(CLUSTER, {}).get("secret") != planned[CLUSTER]["secret"]
-    ):
+    if current.get(CLUSTER, {}).get("secret") != planned[CLUSTER]["secret"]:
         return False
     before, after = member_addresses(current), member_addresses(planned)
     return all(before[name] == after[name] for name in before.keys() & after.keys())

@@ -33,8 +33,9 @@ _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\
 _CLAIMS = layout.Layout(rf"{re.escape(CLAIM)}(?:\.new)?")
 _STORE_LAYOUTS = (layout.DATA_DIRECTORY, layout.DEVICE, layout.MACHINE_DISK)
 # A server whose data directory is removed writes these entries again in its last seconds.
+_STATUS_FILE = re.compile(r"(?:reserve|consensus\.json)(?:\.new)?")
 _STATUS = layout.Layout(
-    r"(?:reserve|consensus\.json)(?:\.new)?",
+    _STATUS_FILE.pattern,
     {name: layout.DATA_DIRECTORY.directories[name] for name in ("run", "state")},
 )
 
@@ -95,6 +96,13 @@ def is_identified(directory: Path) -> bool:
     """Whether a file shows that a server has used this directory for its data or as a device."""
     names = (*_IDENTITIES, CLAIM)
     return any((directory / name).exists() for name in names)
+
+
+def ambiguous_files(directory: Path) -> list[Path]:
+    """Return the files that `delete` keeps, because only their common names point to Rucket."""
+    if not directory.is_dir() or is_identified(directory):
+        return []
+    return sorted(entry for entry in directory.iterdir() if _STATUS_FILE.fullmatch(entry.name))
 
 
 def is_device_of(device: Path, data_dir: Path) -> bool:
@@ -182,7 +190,7 @@ def delete(directory: Path) -> None:
         OSError: A file could not be deleted.
     """
     if directory.is_dir():
-        _remove_own(directory, _layouts_of(directory))
+        _remove_own(directory, _layouts_of(directory), keep=ambiguous_files(directory))
         (directory / _MARKER).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
             directory.rmdir()
@@ -224,7 +232,9 @@ def _subdirectory(entry: Path, layouts: Sequence[layout.Layout]) -> layout.Layou
     return inner if inner is not None and not entry.is_symlink() and entry.is_dir() else None
 
 
-def _remove_own(directory: Path, layouts: Sequence[layout.Layout]) -> None:
+def _remove_own(
+    directory: Path, layouts: Sequence[layout.Layout], keep: Sequence[Path] = ()
+) -> None:
     """Delete Rucket's files below a directory, and the subdirectories that are then empty.
 
     The identity files are deleted last, so that an interrupted deletion can be repeated.
@@ -234,7 +244,7 @@ def _remove_own(directory: Path, layouts: Sequence[layout.Layout]) -> None:
         inner = _subdirectory(entry, layouts)
         if inner is None:
             is_own = any(each.has_file(entry.name) for each in (*layouts, layout.TEMPORARY_FILES))
-            if is_own and (entry.is_symlink() or not entry.is_dir()):
+            if is_own and entry not in keep and (entry.is_symlink() or not entry.is_dir()):
                 entry.unlink(missing_ok=True)
         elif layout.MACHINE_DISK in layouts or not _is_live_store(entry):
             _remove_own(entry, (inner,))

@@ -251,6 +251,13 @@ class NodeFiles:
         if had_data or data_directories.unrelated_file(directory) is None:
             for link in data_directories.linked_entries(directory):
                 _report_link(link)
+            for file in data_directories.ambiguous_files(directory):
+                _logger.warning(
+                    "Did not erase %s, because nothing identifies its directory as Rucket's. If "
+                    "the file belongs to node %s, delete it before you reuse the directory.",
+                    file,
+                    self.directory.name,
+                )
             data_directories.delete(directory)
         if had_data:
             _logger.warning("Erased the data of node %s in %s.", self.directory.name, directory)

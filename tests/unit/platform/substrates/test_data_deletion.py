@@ -219,3 +219,13 @@ def test_status_files_below_an_unmounted_disk_are_not_reported_as_data(tmp_path,
 
     assert not (tmp_path / "disk").exists()
     assert "Erased" not in caplog.text
+
+
+@pytest.mark.parametrize("name", ["consensus.json", "consensus.json.new", "reserve"])
+def test_a_file_in_an_unidentified_directory_is_not_erased(tmp_path, name):
+    create(tmp_path / "disk", [name])
+
+    NodeFiles(tmp_path).clean_up(tmp_path / "disk", delete_data=True)
+    data_directories.delete(tmp_path / "disk")
+
+    assert files_in(tmp_path / "disk") == {name}

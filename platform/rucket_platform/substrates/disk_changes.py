@@ -212,6 +212,7 @@ class _DiskChange:
             _erase(self._plan, self._disks, self._added, keep=self._current.directories)
             self._drain()
         elif self._members and not self._is_declared_lost():
+            self._require_consent_to_erase()
             self._rebuild()
         elif not self._plan.may_start_empty:
             raise self._refusal(
@@ -298,6 +299,17 @@ class _DiskChange:
             f"Some blobs have not been moved off {states}. See the node's log for the reason.",
             sum(entry.used_bytes for entry in waiting),
         )
+
+    def _require_consent_to_erase(self) -> None:
+        """Refuse a rebuild that would empty a blob device whose data the stack keeps."""
+        erased = [path for path in self._planned.directories if self._contents[path] == USED]
+        is_under_way = self._contents[self._current.data_dir] == RETIRED
+        if erased and not self._plan.deletes_data and not is_under_way:
+            raise self._refusal(
+                f"A device belongs to its data directory, so a new first device would erase "
+                f"{', '.join(erased)}, but the stack keeps its data. Give every "
+                "device a new, empty directory, which can be on the same disk."
+            )
 
     def _rebuild(self) -> None:
         plan, disks = self._plan, self._disks

@@ -16,15 +16,15 @@ def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blockers, "_PAUSE_S", 0.0)
 
 
-def _change(cluster: ScriptedCluster, disks: str) -> None:
-    change_disks(cluster.plan(disks), cluster, cluster)
+def _change(cluster: ScriptedCluster, disks: str, *, deletes_data: bool = False) -> None:
+    change_disks(cluster.plan(disks, deletes_data=deletes_data), cluster, cluster)
 
 
 def test_a_node_is_rebuilt_between_two_checks_and_its_backfill(tmp_path: Path) -> None:
     cluster = ScriptedCluster(tmp_path, "a b")
     cluster.missing = [0, 0, 9, 4, 0]
 
-    _change(cluster, "new b")
+    _change(cluster, "new b", deletes_data=True)
 
     assert cluster.events == [
         *("safe-to-destroy eu-1: True", "stop", "safe-to-destroy eu-1: True"),
@@ -49,7 +49,7 @@ def test_a_node_that_took_a_last_write_returns_to_its_old_disks(tmp_path: Path) 
     cluster.verdicts = [True, False]
 
     with pytest.raises(SubstrateError, match="No data was deleted"):
-        _change(cluster, "new b")
+        _change(cluster, "new b", deletes_data=True)
 
     assert cluster.events[-1] == "run a b"
 
@@ -179,7 +179,7 @@ def test_a_rebuild_that_has_erased_a_disk_is_completed_after_any_edit(
     cluster = ScriptedCluster(tmp_path, "a b")
     cluster.refuses_to_start = True
     with pytest.raises(SubstrateError, match="settings are invalid"):
-        _change(cluster, "new b")
+        _change(cluster, "new b", deletes_data=True)
     cluster.refuses_to_start = False
 
     _change(cluster, disks)
@@ -222,11 +222,15 @@ def test_erasing_spares_live_data_and_a_directory_that_holds_a_new_one(tmp_path:
     assert (old / "new").exists()
 
 
-@pytest.mark.parametrize(("deletes_data", "erased"), [(False, "b"), (True, "b a")])
-def test_a_disk_change_reports_the_erased_directories(tmp_path, caplog, deletes_data, erased):
+@pytest.mark.parametrize(
+    ("disks", "deletes_data", "erased"), [("new c", False, ""), ("new b", True, "b a")]
+)
+def test_a_disk_change_reports_the_erased_directories(
+    tmp_path, caplog, disks, deletes_data, erased
+):
     cluster = ScriptedCluster(tmp_path, "a b")
     former = str(tmp_path / "a"), str(tmp_path / "b")
-    plan = cluster.plan("new b", former_directories=former, deletes_data=deletes_data)
+    plan = cluster.plan(disks, former_directories=former, deletes_data=deletes_data)
 
     change_disks(plan, cluster, cluster)
     finish_disk_change(plan, cluster, cluster)
@@ -235,3 +239,15 @@ def test_a_disk_change_reports_the_erased_directories(tmp_path, caplog, deletes_
     assert [line for line in caplog.messages if "Erased" in line] == [
         f"Erased the former data of node eu-1 in {tmp_path / name}." for name in erased.split()
     ]
+
+
+def test_a_rebuild_does_not_erase_a_blob_disk_whose_data_is_kept(tmp_path):
+    cluster = ScriptedCluster(tmp_path, "a b")
+
+    with pytest.raises(SubstrateError, match=f"would erase {tmp_path / 'b'}"):
+        _change(cluster, "new b")
+    assert cluster.events == []
+    _change(cluster, "new c")
+
+    assert "run new:empty c:empty" in cluster.events
+    assert (tmp_path / "b" / "reserve").exists()

@@ -296,9 +296,16 @@ def _require_data(old: Placement | None, new: Placement, found: Finding) -> None
 
 
 def _foreign_claim(placement: Placement, found: Finding) -> Claim | None:
+    # `down` cannot update the claim on a disk that is absent, so that claim still says `deployed`.
+    stopped = {
+        (claim["deployment"], claim["state"])
+        for claim in found["claims"]
+        if claim["status"] == "stopped" and claim["deployment"] and _is_own(placement, claim)
+    }
     for claim in found["claims"]:
         is_obsolete = claim["status"] == "stopped" and not _is_occupied(found)
-        if not is_obsolete and not _is_own(placement, claim):
+        is_own = _is_own(placement, claim) or (claim["deployment"], claim["state"]) in stopped
+        if not is_obsolete and not is_own:
             return claim
     return None
 

@@ -262,3 +262,27 @@ def test_volume_claims_that_the_operator_created_count_as_data(monkeypatch, clai
 
     assert ownership.has_data_anywhere(region) is has_data
     ownership.check_new_region(region)
+
+
+@with_directories
+def test_a_disk_that_was_absent_during_down_returns_to_the_same_stack(node, tmp_path):
+    recorded = node.up(FIRST)
+    node.data.rename(tmp_path / "unmounted")
+    node.down(recorded, deletes_data=False)
+    (tmp_path / "unmounted").rename(node.data)
+
+    with pytest.raises(ResourceRefused, match="another deployment"):
+        node.up(SECOND)
+    recorded = node.up(FIRST_AGAIN)
+
+    assert not ownership.check_placement(recorded, recorded)
+
+
+@with_directories
+def test_the_disk_of_another_deployment_is_refused_after_down(node):
+    node.down(node.up(FIRST), deletes_data=False)
+    claim = json.loads((node.data / CLAIM).read_text()) | {"deployment": "4", "status": "deployed"}
+    (node.data / CLAIM).write_text(json.dumps(claim))
+
+    with pytest.raises(ResourceRefused, match="another deployment"):
+        node.up(FIRST_AGAIN)

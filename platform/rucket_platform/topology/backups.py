@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Any
@@ -17,6 +18,8 @@ BACKUP = "backup"
 """The section of `rucket.toml` that schedules backups."""
 
 _TUNING_SETTINGS = ("max_bytes_per_s", "skip_damaged", "timeout_s")
+_NUMBERED_PREFIX = re.compile(r"(.+)-([0-9]+)")
+_EARLIER_PREFIXES_MAX = 8  # The size of a policy is limited.
 
 
 def backup_name(region: str) -> str:
@@ -142,15 +145,49 @@ def with_backups(topology: Topology) -> Topology:
         buckets = destination.buckets
         if all(bucket.name != backup.bucket for bucket in buckets):
             buckets += (Bucket(backup.bucket, is_retained=True),)
-        user = User(backup_name(source.name), policy=_policy(backup))
+        user = User(backup_name(source.name), policy=_policy(backup, _readable(topology, source)))
         regions[destination.name] = replace(
             destination, buckets=buckets, users=(*destination.users, user)
         )
     return replace(topology, regions=tuple(regions.values()))
 
 
-def _policy(backup: Backup) -> dict[str, Any]:
+def _readable(topology: Topology, source: Region) -> list[str]:
+    """Return the key patterns of a region's earlier backups, which a restore leaves behind.
+
+    A bucket that is not the region's own may hold other data, so only the earlier prefixes count.
+    """
+    backups = {region.name: region.backup for region in topology.regions if region.backup}
+    own = backups.pop(source.name)
+    foreign = [
+        f"{prefix}/"
+        for name, other in backups.items()
+        if (other.region, other.bucket) == (own.region, own.bucket)
+        for prefix in (other.prefix, *_earlier_prefixes(name, other))
+    ]
+    if own.bucket == backup_name(source.name) and not foreign:
+        return ["*"]
+    folders = (f"{prefix}/" for prefix in _earlier_prefixes(source.name, own))
+    return [
+        f"{folder}*"
+        for folder in folders
+        if not any(folder.startswith(other) or other.startswith(folder) for other in foreign)
+    ]
+
+
+def _earlier_prefixes(region: str, backup: Backup) -> list[str]:
+    """Return the predecessors of a numbered prefix, such as `eu`, `eu-1` and `eu-2` for `eu-3`."""
+    numbered = _NUMBERED_PREFIX.fullmatch(backup.prefix)
+    if numbered is None or backup.prefix == region:
+        return []
+    stem, numbers = numbered[1], range(1, int(numbered[2]))[-_EARLIER_PREFIXES_MAX:]
+    return [stem, *(f"{stem}-{number}" for number in numbers)]
+
+
+def _policy(backup: Backup, readable: list[str]) -> dict[str, Any]:
     arn = f"arn:aws:s3:::{backup.bucket}"
+    earlier = [f"{arn}/{pattern}" for pattern in readable]
+    reading = {"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": earlier}
     on_objects = ["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:GetObject", "s3:PutObject"]
     return {
         "Version": "2012-10-17",
@@ -158,5 +195,6 @@ def _policy(backup: Backup) -> dict[str, Any]:
             # Without an unconditional ListBucket, a missing file gets 403 instead of 404.
             {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": arn},
             {"Effect": "Allow", "Action": on_objects, "Resource": f"{arn}/{backup.prefix}/*"},
+            *([reading] if earlier else []),
         ],
     }

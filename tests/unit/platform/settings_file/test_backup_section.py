@@ -1,3 +1,5 @@
+from fnmatch import fnmatchcase
+
 import pulumi
 import pytest
 
@@ -67,6 +69,7 @@ def test_the_destination_comes_first_and_gets_a_retained_bucket_and_a_restricted
     assert [one["Resource"] for one in us.users[0].policy["Statement"]] == [
         "arn:aws:s3:::rucket-backup-eu",
         "arn:aws:s3:::rucket-backup-eu/eu/*",
+        ["arn:aws:s3:::rucket-backup-eu/*"],
     ]
 
 
@@ -111,3 +114,42 @@ def test_the_server_accepts_the_settings_of_an_outside_bucket():
 def test_an_unsafe_declaration_is_refused(declared, message):
     with pytest.raises(TopologyError, match=message):
         read_topology(declared)
+
+
+def allowed(declared, action):
+    """Return the resources on which the backup user of eu may perform an action."""
+    regions = with_backups(read_topology(declared)).regions
+    (user,) = (one for region in regions for one in region.users if one.name == "rucket-backup-eu")
+    resources = [one["Resource"] for one in user.policy["Statement"] if action in one["Action"]]
+    return {
+        arn.removeprefix("arn:aws:s3:::")
+        for each in resources
+        for arn in ([each] if isinstance(each, str) else each)
+    }
+
+
+def test_earlier_backups_in_the_default_bucket_are_readable_but_not_writable():
+    declared = stack(TO_US | {"prefix": "second"})
+
+    assert "rucket-backup-eu/*" in allowed(declared, "s3:GetObject")
+    for action in ("s3:PutObject", "s3:DeleteObject"):
+        assert allowed(declared, action) == {"rucket-backup-eu/second/*"}
+
+
+def test_only_earlier_prefixes_are_readable_in_another_bucket():
+    declared = stack(TO_US | {"bucket": "shared", "prefix": "eu-3"})
+
+    assert allowed(declared, "s3:GetObject") == {
+        f"shared/{prefix}/*" for prefix in ("eu", "eu-1", "eu-2", "eu-3")
+    }
+
+
+@pytest.mark.parametrize("prefix", ["eu", "eu/ap", "ap"])
+def test_the_backups_of_another_region_are_never_readable(prefix):
+    declared = stack(TO_US | {"prefix": "eu-2"})
+    backup = TO_US | {"bucket": "rucket-backup-eu", "prefix": prefix}
+    nodes = [{"name": "ap", "port": 9020, "metrics_port": 9021}]
+    declared["regions"].append({"name": "ap", "nodes": nodes, "backup": backup})
+
+    for pattern in allowed(declared, "s3:GetObject"):
+        assert not fnmatchcase(f"rucket-backup-eu/{prefix}/manifest", pattern)

@@ -54,6 +54,13 @@ REGION_REMOVAL = Change(
     "Removing or renaming this region would remove its nodes, which hold the only copy of its "
     "data. Replicate the region or copy its objects first.",
 )
+REGION_RENAME = Change(
+    (f"{_REGION}.name",),
+    _REFUSED,
+    "You cannot rename a replicating region, or remove one region and add another in the same "
+    "`up`. First add the new region with its own nodes and `s3_region`, and run `up`. Then remove "
+    "the old region, and run `up` again.",
+)
 S3_REGION = Change(
     (f"{_REGION}.s3_region",),
     _REFUSED,
@@ -109,7 +116,8 @@ IDENTITY_MOVE = Change(
     _REFUSED,
     "You cannot move a user or an IAM resource to a region that the same `up` adds, because the "
     "empty region would create it again. First add the region, and wait until it has caught up. "
-    "Then move the declaration, and run `up` again.",
+    "Then move the declaration, and run `up` again. The first region manages the top-level "
+    "`users`, so add a region at the end of each `regions` list.",
 )
 
 CHANGES = (
@@ -279,6 +287,7 @@ CHANGES = (
     ),
     BUCKET_MOVE,
     REGION_REMOVAL,
+    REGION_RENAME,
     S3_REGION,
     SUBSTRATE,
     KUBERNETES_LOCATION,

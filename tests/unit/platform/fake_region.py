@@ -5,6 +5,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from rucket_platform.substrates.site_files import Claim, write_claim
+from tests.support.server import free_ports
 from tests.support.stub_server import StubHandler, StubServer
 from tests.support.toml_text import to_toml
 
@@ -93,3 +95,18 @@ def write_settings(region: Path, endpoint: str, **more: Any) -> None:
         **more,
     }
     (region / "eu-1" / "rucket.toml").write_text(to_toml(settings))
+
+
+def write_failed_start(region: Path, *, expects_data: bool = False) -> None:
+    """Leave the files of a node that has no data, as after a failure of its first start."""
+    (port,) = free_ports(1)
+    write_settings(region, f"http://127.0.0.1:{port}", geo={"secret": "s"})
+    claim = Claim(
+        format_version=1,
+        deployment="1",
+        state="2",
+        title="test",
+        status="stopped",
+        expects_data=expects_data,
+    )
+    write_claim(str(region / "eu-1"), None, claim)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import shlex
 import threading
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused
@@ -25,6 +26,7 @@ from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.host_properties import lost_hosts
 from rucket_platform.provider.properties import is_unknown
 from rucket_platform.provider.removal.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.substrates.failed_starts import has_failed_first_start
 from rucket_platform.topology import MEMBER_COUNT_MIN
 
 if TYPE_CHECKING:
@@ -61,18 +63,22 @@ class DataGuard:
         self._declared |= declared
         remaining = [declared[old.name] for old in before if old.name in declared]
         added = [region for region in after if region not in remaining]
+        if after and not remaining:
+            self._check_replacement(before)
         refusals = []
         for old in before:
             deployed = DeployedRegion(old, self._releases)
             try:
                 if after and old.stack != after[0].stack and deployed.exists:
-                    refusals.append(_rename_refusal(old))
+                    refusals.append(_stack_rename_refusal(old))
                 elif old.name in declared:
                     self._check_region(old, declared[old.name], deployed)
                     _check_membership(old, declared[old.name], deployed)
-                else:
+                elif not _has_failed_first_start(old):
                     self._check_removal(old, remaining, deployed)
                 self._check_identities(old, remaining, added)
+                if old.name not in declared:
+                    _check_rename(old, remaining, added, deployed)
             except ResourceRefused as error:
                 refusals.append(str(error))
         if refusals:
@@ -95,6 +101,27 @@ class DataGuard:
             self._require_expendable(region, deployed, rows.MEMBERSHIP)
         else:
             self._check_removal(region, list(self._declared.values()), deployed)
+
+    def _check_replacement(self, before: Sequence[RegionLayout]) -> None:
+        """Refuse to remove all replicating regions at once, because none could take the data.
+
+        A region without buckets counts too, because it may have users.
+        """
+        names = [
+            old.name
+            for old in before
+            if old.replicas
+            and not _has_failed_first_start(old)
+            and DeployedRegion(old, self._releases, was_deployed=True).exists
+        ]
+        if set(names) - lost_regions():
+            raise ResourceRefused(
+                f"This change would lose the data in {', '.join(names)}, because all existing "
+                "regions would be removed at once. Restore the existing regions and `replicate: "
+                "true`, add the new regions, and run `up`. Then remove the old regions, and run "
+                "`up` again. Remove `replicate` only after that. "
+                f"{discard_data_advice(names)}\nNothing was changed."
+            )
 
     def _check_region(self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
         if old.name != new.name:
@@ -210,6 +237,35 @@ def discard_data_advice(regions: Collection[str]) -> str:
     return f"To discard the data, run `up` with {LOST_REGIONS}={names} in the environment."
 
 
+def rename_refusal(removed: str, added: Collection[str]) -> ResourceRefused:
+    """Return the error for an `up` that removes a replicating region and adds other regions."""
+    return ResourceRefused(
+        f"This change removes region {removed} and adds region {', '.join(sorted(added))}. "
+        f"{rows.REGION_RENAME.text} If region {removed} is permanently lost, you can replace it in "
+        f"one step. {discard_data_advice([removed])}"
+    )
+
+
+def _check_rename(
+    old: RegionLayout,
+    remaining: Sequence[RegionLayout],
+    added: Sequence[RegionLayout],
+    deployed: DeployedRegion,
+) -> None:
+    """Refuse to close a region to clients for a successor that may need its ports or hosts.
+
+    The engine creates the new nodes after the handover, but before it stops the old nodes.
+    """
+    if not added or not old.replicas or not any(region.replicas for region in remaining):
+        return
+    if old.name not in lost_regions() and deployed.exists and not _has_failed_first_start(old):
+        raise rename_refusal(old.name, [region.name for region in added])
+
+
+def _has_failed_first_start(region: RegionLayout) -> bool:
+    return region.directory is not None and has_failed_first_start(Path(region.directory))
+
+
 def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
     after = set(new.nodes)
     if not after or not old.nodes or set(old.nodes) == after or not deployed.exists:
@@ -225,7 +281,7 @@ def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRe
         raise _refusal(old, rows.MEMBERSHIP, discard_data_advice([old.name]))
 
 
-def _rename_refusal(old: RegionLayout) -> str:
+def _stack_rename_refusal(old: RegionLayout) -> str:
     return (
         f"Region {old.name} was deployed under the stack name {old.stack}, which determines where "
         f"its files are. Restore the name with `pulumi stack rename {old.stack}`."

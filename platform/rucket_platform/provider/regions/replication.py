@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.guards.data_guard import rename_refusal
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import (
     REPLACED_PAIR,
@@ -38,6 +39,7 @@ from rucket_platform.provider.removal.region_removal_pods import (
     recorded_release,
 )
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.substrates.failed_starts import has_failed_first_start
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval
 
@@ -98,6 +100,7 @@ class ReplicationKind:
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. A secret is unknown until it has been loaded or generated."""
         _require_same_s3_regions(state, inputs)
+        _require_no_rename(state, inputs)
         return _state(
             inputs, {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **given_pair(inputs)}
         )
@@ -129,15 +132,12 @@ class ReplicationKind:
             ResourceRefused: The handover is impossible or timed out.
         """
         _require_same_s3_regions(state, inputs)
-        before, after = (
-            dict(region.split("=") for region in values["regions"]) for values in (state, inputs)
-        )
-        remaining = {name: after[name] for name in before.keys() & after.keys()}
-        for name in before:
-            if name not in remaining and name not in lost_regions():
-                directory = Path(state.get("directory", resource_id))
-                leaving = self._removed_region(name, directory, state, inputs)
-                decommission_region(leaving, frozenset(remaining.values()))
+        _require_no_rename(state, inputs)
+        before, after = _s3_regions(state), _s3_regions(inputs)
+        remaining = frozenset(after[name] for name in before.keys() & after.keys())
+        directory = Path(state.get("directory", resource_id))
+        for name in _leaving_regions(state, inputs):
+            decommission_region(self._removed_region(name, directory, state, inputs), remaining)
         return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
@@ -184,8 +184,35 @@ def _remove_file(directory: Path) -> None:
         _file(directory).unlink(missing_ok=True)
 
 
+def _s3_regions(values: Properties) -> dict[str, str]:
+    return dict(region.split("=") for region in values.get("regions", ()))
+
+
+def _leaving_regions(state: Properties, inputs: Properties) -> list[str]:
+    """Return the removed regions that must hand over their data.
+
+    The state records a new region before its nodes start, so that region may never have run.
+    """
+    exempt, directory = {*_s3_regions(inputs), *lost_regions()}, state.get("directory")
+    return [
+        name
+        for name in _s3_regions(state)
+        if name not in exempt and not (directory and has_failed_first_start(Path(directory, name)))
+    ]
+
+
+def _require_no_rename(state: Properties, inputs: Properties) -> None:
+    """Repeat the data guard's check, whose layouts omit a region after a failed removal."""
+    before, after = _s3_regions(state).keys(), _s3_regions(inputs).keys()
+    if not before & after or not after - before:
+        return
+    for name in _leaving_regions(state, inputs):
+        if state.get("pods") or any(Path(state.get("directory", ""), name).glob("*/rucket.toml")):
+            raise rename_refusal(name, after - before)
+
+
 def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
-    before = dict(region.split("=") for region in state.get("regions", ()))
+    before = _s3_regions(state)
     for region in inputs["regions"]:
         name, _, s3_region = region.partition("=")
         if before.get(name, s3_region) != s3_region:

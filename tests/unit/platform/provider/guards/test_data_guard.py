@@ -30,7 +30,7 @@ from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import Host
 from tests.support.paths import REPOSITORY
 from tests.support.stub_server import StubHandler, StubServer
-from tests.unit.platform.fake_region import status, write_settings
+from tests.unit.platform.fake_region import status, write_failed_start, write_settings
 from tests.unit.platform.provider.fake_nodes import NODE_TYPE, FakeSubstrate, inputs, state, urn
 
 Stack = dict[str, Any]
@@ -129,10 +129,12 @@ def in_pods(namespace: str = "storage", **values: Any) -> Stack:
 EU = stack(region())
 FORCED = [{"name": "photos", "force_destroy": True}]
 BOTH = stack(region(buckets=FORCED), region("us"), replicate=True)
+AP = region("ap", {"port": 3000, "metrics_port": 3001})
 NEEDS_A_NAME = [
     (rows.REGION_REMOVAL, EU, stack(region("us"))),
     (rows.REGION_REMOVAL, BOTH, stack(region("us"))),
     (rows.REGION_REMOVAL, stack(region(), region("us")), stack(region("us"), replicate=True)),
+    (rows.REGION_RENAME, BOTH, stack(region("us"), AP, replicate=True)),
     (rows.SUBSTRATE, EU, on_host("127.0.0.1")),
     (rows.SUBSTRATE, in_pods(), EU),
     (rows.KUBERNETES_LOCATION, in_pods(), in_pods("other")),
@@ -335,3 +337,50 @@ def test_a_helm_release_protects_itself_and_tolerates_unknown_values(deployed: D
 )
 def test_only_the_destroy_command_counts_as_destroying(arguments: str, *, expected: bool) -> None:
     assert is_destroy_command(arguments.split()) is expected
+
+
+RENAMED = stack(region() | {"name": "europe", "s3_region": "eu"}, region("us"), replicate=True)
+
+
+@pytest.mark.parametrize(
+    "after", [RENAMED, stack(region() | {"name": "europe"}, region("us"), replicate=True)]
+)
+def test_renaming_a_replicating_region_is_refused_and_can_be_reverted(deployed, after):
+    refusal = _refusal(lambda: deployed.check(BOTH, after))
+
+    assert "removes region eu and adds region europe" in refusal
+    deployed.check(after, BOTH)
+
+
+@pytest.mark.parametrize("replicate", [False, True])
+def test_a_region_that_failed_to_start_can_be_removed(deployed, replicate):
+    write_failed_start(deployed.directory / "europe")
+
+    deployed.check(RENAMED | {"replicate": replicate}, BOTH | {"replicate": replicate})
+
+
+@pytest.mark.parametrize("buckets", [["photos"], []])
+@pytest.mark.parametrize("replicate", [False, True])
+def test_replacing_all_replicating_regions_is_refused_with_advice_that_works(
+    deployed, monkeypatch, replicate, buckets
+):
+    deployed.buckets[:] = buckets
+    shutil.copytree(deployed.directory / "eu" / "eu-1", deployed.directory / "us" / "us-1")
+    after = stack(AP, replicate=replicate)
+
+    refusal = _refusal(lambda: deployed.check(BOTH, after))
+
+    assert "all existing regions would be removed at once" in refusal
+    assert refusal.count("RUCKET_LOST_REGIONS") == 1
+    assert "RUCKET_LOST_REGIONS='eu us'" in refusal
+    grown = stack(*BOTH["regions"], AP, replicate=True)
+    Deployed(deployed.directory).check(BOTH, grown)
+    Deployed(deployed.directory).check(grown, stack(AP, replicate=True))
+    monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu us")
+    deployed.check(BOTH, after)
+
+
+def test_replacing_all_replicating_regions_is_refused_while_their_hosts_are_off(deployed):
+    before = on_host("127.0.0.3") | {"replicate": True}
+
+    assert "removed at once" in _refusal(lambda: deployed.check(before, stack(AP)))

@@ -27,7 +27,14 @@ from rucket_platform.substrates.certificate_files import Certificate, write_cert
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from tests.support.server import free_ports
-from tests.unit.platform.fake_region import answering, compared, other, status, write_settings
+from tests.unit.platform.fake_region import (
+    answering,
+    compared,
+    other,
+    status,
+    write_failed_start,
+    write_settings,
+)
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate, inputs
 
 NODES = NodeKind(FakeSubstrate())
@@ -331,3 +338,37 @@ def test_a_release_that_ignores_the_data_check_must_be_upgraded_first(tmp_path):
 
     with pytest.raises(ResourceRefused, match=r"cannot check stored data.*0\.4\.0.*REGIONS=eu"):
         _remove_after_polls(tmp_path, (200, unchecked), timeout_s=60)
+
+
+def test_a_rename_is_refused_before_the_handover(tmp_path):
+    substrate = FakeSubstrate()
+    kind = ReplicationKind(NodeKind(substrate), HelmReleases())
+    resource_id, state = kind.create(declared(tmp_path, "eu=eu-central-1", "us=us-east-1"))
+    renamed = declared(tmp_path, "europe=eu-central-1", "us=us-east-1")
+    with answering(status(other())) as endpoint:
+        write_settings(tmp_path / "eu", endpoint, **GEO)
+
+        with pytest.raises(ResourceRefused, match="removes region eu and adds region europe"):
+            kind.preview(state, renamed)
+        with pytest.raises(ResourceRefused, match="removes region eu and adds region europe"):
+            kind.update(resource_id, state, renamed)
+
+    assert substrate.plans == []
+
+
+def test_a_region_that_failed_to_start_needs_no_handover(tmp_path):
+    kind = ReplicationKind(NODES, HelmReleases())
+    resource_id, state = kind.create(declared(tmp_path, "europe=eu-central-1", "us=us-east-1"))
+    write_failed_start(tmp_path / "europe")
+    reverted = declared(tmp_path, "eu=eu-central-1", "us=us-east-1")
+
+    assert kind.update(resource_id, state, reverted)["regions"] == reverted["regions"]
+
+
+def test_a_region_whose_disk_is_missing_still_needs_a_handover(tmp_path):
+    kind = ReplicationKind(NODES, HelmReleases())
+    resource_id, state = kind.create(declared(tmp_path, "eu=eu-central-1", "us=us-east-1"))
+    write_failed_start(tmp_path / "eu", expects_data=True)
+
+    with pytest.raises(ResourceRefused, match="RUCKET_LOST_REGIONS=eu"):
+        kind.update(resource_id, state, declared(tmp_path, "us=us-east-1"))

@@ -11,7 +11,7 @@ config:
           - {name: home-1, port: 9050, metrics_port: 9051}
           - {name: home-2, port: 9060, metrics_port: 9061}
           - {name: home-3, port: 9070, metrics_port: 9071}
-        buckets:
-          - {name: photos, force_destroy: true, versioning: Enabled}
-        users:
-          - {name: alice, display_name: Alice, email: alice@example.com}
+    buckets:
+      - {name: photos, force_destroy: true, versioning: Enabled}
+    users:
+      - {name: alice, display_name: Alice, email: alice@example.com}

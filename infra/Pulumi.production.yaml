@@ -13,18 +13,6 @@ config:
         nodes:
           - {name: eu-1, port: 9300, metrics_port: 9301, console_port: 9380}
         backup: {region: vault, interval: 24h, keep: 7}
-        buckets:
-          - name: documents
-            copies: {regions: [us], direction: both}
-        users:
-          - name: app
-            regions: [us] # the user exists in eu and in us
-            policy:
-              Version: "2012-10-17"
-              Statement:
-                - Effect: Allow
-                  Action: ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"]
-                  Resource: ["arn:aws:s3:::documents", "arn:aws:s3:::documents/*"]
       - name: us
         s3_region: us-east-1
         nodes:
@@ -34,3 +22,16 @@ config:
         s3_region: eu-north-1
         nodes:
           - {name: vault-1, port: 9320, metrics_port: 9321}
+    buckets:
+      - name: documents
+        regions: [eu, us] # each region copies its writes to the other
+        versioning: Enabled
+    users:
+      - name: app
+        regions: [eu, us] # the user has a different key in each region
+        policy:
+          Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Action: ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"]
+              Resource: ["arn:aws:s3:::documents", "arn:aws:s3:::documents/*"]

@@ -15,15 +15,15 @@ config:
           - {name: eu-1, port: 9200, metrics_port: 9201, console_port: 9280}
           - {name: eu-2, port: 9210, metrics_port: 9211}
           - {name: eu-3, port: 9220, metrics_port: 9221}
-        buckets:
-          - {name: photos, versioning: Enabled}
-          # For Terraform state or Iceberg tables. With two regions, each write needs both.
-          - {name: state, versioning: Enabled, consistency: Global, home: eu}
-        users:
-          - {name: alice, display_name: Alice, email: alice@example.com}
       - name: us
         s3_region: us-east-1
         nodes:
           - {name: us-1, port: 9230, metrics_port: 9231, console_port: 9281}
           - {name: us-2, port: 9240, metrics_port: 9241}
           - {name: us-3, port: 9250, metrics_port: 9251}
+    buckets: # every region has all buckets and users
+      - {name: photos, versioning: Enabled}
+      # For Terraform state or Iceberg tables. With two regions, each write needs both.
+      - {name: state, versioning: Enabled, consistency: Global, home: eu}
+    users:
+      - {name: alice, display_name: Alice, email: alice@example.com}

@@ -11,7 +11,7 @@ config:
         s3_region: us-east-1
         nodes:
           - {name: home-1, port: 9020, metrics_port: 9021}
-        buckets:
-          - {name: photos, force_destroy: true}
-        users:
-          - {name: alice, display_name: Alice, email: alice@example.com}
+    buckets:
+      - {name: photos, force_destroy: true}
+    users:
+      - {name: alice, display_name: Alice, email: alice@example.com}

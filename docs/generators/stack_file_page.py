@@ -6,6 +6,7 @@ from typing import Any
 
 from rucket_platform.provider.change_classes import as_markdown
 from rucket_platform.settings_file.stack_fields import sections
+from rucket_platform.settings_file.stack_models import Section
 from rucket_platform.settings_file.stack_schema import stack_schema
 from rucket_platform.topology.setting_checks import REGION_WIDE_SETTINGS
 
@@ -41,13 +42,40 @@ deploy.
   `{"storage.scrub": {...}}`.
 - A node cannot override settings that must match across its region: encryption keys, {region_wide}.
 - Save the file as UTF-8. A byte order mark and CRLF line endings are accepted.
+
+## Declaring buckets and users
+
+Declare buckets and users at the top level, so that removing a region only shortens their lists:
+
+```yaml
+buckets:
+  - {name: documents, regions: [eu, us], versioning: Enabled}
+users:
+  - {name: alice, regions: [eu, us]}
+```
+
+| Stack | `regions` of a bucket or user |
+|---|---|
+| One region | The field is optional. |
+| Several regions without `replicate` | The field is required. Each further region gets a copy. |
+| `replicate: true` | The field is optional. If you set it, it must list all regions. |
+
+The first region in the list, or else in the stack, manages the bucket or user. "This region" in the
+tables below means that region, so the user's policies, groups and roles must be declared there.
+With `replicate`, a region in Kubernetes that has no `endpoint` is skipped.
+
+A region can also declare its own `buckets` and `users`. To move such a declaration to the top level
+without changing any resource, list its region first. Replace a bucket's `copies` with `regions`,
+`versioning: Enabled`, and the same `direction` and `key_version`. The default `direction` is `both`
+at the top level, but `one-way` in `copies`.
 """
 _CHANGES = """\
 ## What each change does
 
 An *in place* change restarts no node. A *rolling* change
 [restarts one node at a time](../guides/deploy.md#rolling-restarts). A *refused* change fails
-before anything is modified.
+before anything is modified. The rows for a region's `buckets` and `users` also apply at the top
+level.
 """
 _TYPES = {"object": "mapping", "array": "list"}
 
@@ -57,14 +85,17 @@ def page() -> str:
     wide = [f"`{name}.{key}`" for name, keys in REGION_WIDE_SETTINGS.items() for key in keys]
     parts = [_INTRODUCTION.replace("{region_wide}", ", ".join(wide))]
     definitions = stack_schema()["$defs"]
+    paths: dict[type[Section], list[str]] = {}
     for path, model in sections():
+        paths.setdefault(model, []).append(f"`{path or 'rucket:topology'}`")
+    for model, places in paths.items():
         schema = definitions[model.__name__]
         rows = [
             f"| `{name}` | {_type(field)} | {_default(name, schema)} | {field['description']} |\n"
             for name, field in schema["properties"].items()
         ]
         parts.append(
-            f"## {model.__name__}\n\n`{path or 'rucket:topology'}`: {schema['description']}\n\n"
+            f"## {model.__name__}\n\n{', '.join(places)}: {schema['description']}\n\n"
             f"| Field | Type | Default | Description |\n|---|---|---|---|\n{''.join(rows)}"
         )
     return "\n".join([*parts, _CHANGES, as_markdown()])

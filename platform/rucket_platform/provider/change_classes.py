@@ -169,7 +169,10 @@ CHANGES = (
         "manual change of a bucket's home.",
     ),
     Change(
-        _field_paths(f"{_REGION}.buckets[].copies", "regions", "direction", "key_version"),
+        (
+            *_field_paths("buckets[]", "regions", "direction", "key_version"),
+            *_field_paths(f"{_REGION}.buckets[].copies", "regions", "direction", "key_version"),
+        ),
         _ROLLING,
         "The regions that send copies restart. A copy that is no longer listed is deleted only if "
         "it is empty or has `force_destroy`. To keep it, declare the bucket in its region.",

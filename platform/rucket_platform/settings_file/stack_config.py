@@ -19,6 +19,12 @@ from rucket_platform.settings_file.bucket_settings import read_bucket_settings
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.stack_errors import topology_error
 from rucket_platform.settings_file.text_file import read_text, with_unix_lines
+from rucket_platform.settings_file.top_level import (
+    Declaration,
+    declared_buckets,
+    declared_users,
+    located,
+)
 from rucket_platform.topology import (
     Backup,
     Bucket,
@@ -44,7 +50,7 @@ from rucket_platform.topology import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Mapping, Sequence
 
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
@@ -84,6 +90,7 @@ def read_topology(config: object) -> Topology:
         raise topology_error(error) from None
     shared = _settings(stack.settings, "settings")
     default_bind = "0.0.0.0" if stack.hosts else "127.0.0.1"
+    buckets, users = declared_buckets(stack), declared_users(stack)
     topology = Topology(
         hosts=_hosts(stack),
         bind=default_bind if stack.bind is None else stack.bind,
@@ -94,14 +101,24 @@ def read_topology(config: object) -> Topology:
         endpoint_port=None if stack.endpoint is None else stack.endpoint.port,
         endpoint_hosts=() if stack.endpoint is None else tuple(stack.endpoint.hosts),
         regions=tuple(
-            _region(region, f"regions[{position}]", shared, stack.substrate)
+            _region(
+                region,
+                f"regions[{position}]",
+                shared,
+                stack.substrate,
+                buckets=buckets,
+                users=users,
+            )
             for position, region in enumerate(stack.regions)
         ),
         tls=None if stack.tls is None else _tls(stack.tls),
         monitoring=None if stack.monitoring is None else _monitoring(stack.monitoring),
         encryption=None if stack.encryption is None else Encryption(**dict(stack.encryption)),
     )
-    validate(topology)
+    try:
+        validate(topology)
+    except TopologyError as error:
+        raise located(error, stack, topology) from None
     return topology
 
 
@@ -176,7 +193,15 @@ def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
     return Monitoring(**dict(monitoring, alertmanagers=tuple(monitoring.alertmanagers)))
 
 
-def _region(region: declared.Region, path: str, shared: Settings, substrate: str) -> Region:
+def _region(
+    region: declared.Region,
+    path: str,
+    shared: Settings,
+    substrate: str,
+    *,
+    buckets: Sequence[Declaration[declared.Bucket]],
+    users: Sequence[Declaration[declared.User]],
+) -> Region:
     overrides = _settings(region.settings, f"{path}.settings")
     targets = _notification_targets(region, shared)
     classes = {
@@ -195,12 +220,9 @@ def _region(region: declared.Region, path: str, shared: Settings, substrate: str
         },
         credentials=None if region.credentials is None else Credentials(**dict(region.credentials)),
         buckets=tuple(
-            _bucket(bucket, f"{path}.buckets[{position}]", targets, classes)
-            for position, bucket in enumerate(region.buckets)
+            _bucket(one, targets, classes) for one in buckets if one.region == region.name
         ),
-        users=tuple(
-            _user(user, f"{path}.users[{position}]") for position, user in enumerate(region.users)
-        ),
+        users=tuple(_user(one) for one in users if one.region == region.name),
         policies=tuple(
             _policy(policy, f"{path}.policies[{position}]")
             for position, policy in enumerate(region.policies)
@@ -287,24 +309,36 @@ def _notification_targets(region: declared.Region, shared: Settings) -> list[str
 
 
 def _bucket(
-    bucket: declared.Bucket, path: str, targets: Collection[str], classes: Collection[str]
+    declaration: Declaration[declared.Bucket], targets: Collection[str], classes: Collection[str]
 ) -> Bucket:
+    bucket, path = declaration.entry, declaration.path
     settings = read_bucket_settings(
         dict(bucket), path, bucket.name, targets=targets, device_classes=classes
     )
     routing = read_routing(dict(bucket), path)
     copies = None if bucket.copies is None else _copies(bucket.copies)
-    return Bucket(bucket.name, bucket.force_destroy, settings, routing, copies)
+    return Bucket(
+        bucket.name,
+        bucket.force_destroy,
+        settings,
+        routing,
+        copies,
+        is_top_level=declaration.is_top_level,
+    )
 
 
 def _copies(copies: declared.Copies) -> Copies:
     return Copies(tuple(copies.regions), copies.direction == "both", copies.key_version)
 
 
-def _user(user: declared.User, path: str) -> User:
+def _user(declaration: Declaration[declared.User]) -> User:
+    user, path = declaration.entry, declaration.path
     policies = None if user.policies is None else tuple(user.policies)
     inline = _inline(user.policy, path)
-    return User(**dict(user, policy=inline, policies=policies, regions=tuple(user.regions)))
+    return User(
+        **dict(user, policy=inline, policies=policies, regions=tuple(user.regions)),
+        is_top_level=declaration.is_top_level,
+    )
 
 
 def _inline(policy: Mapping[str, Any] | None, path: str) -> dict[str, Any] | None:

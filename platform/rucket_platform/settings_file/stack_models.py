@@ -247,7 +247,16 @@ class Bucket(Section):
     """The `LoggingEnabled` document of the S3 API, without `TargetGrants`. This region must declare
     the `TargetBucket`, with a policy that lets `logging.s3.amazonaws.com` write to it."""
     copies: Copies | None = None
-    """Copy the bucket to other regions of this stack. This enables versioning."""
+    """Copy the bucket to other regions of this stack. This enables versioning. A top-level bucket
+    uses `regions` instead."""
+    regions: Texts = ()
+    """The regions that have a top-level bucket. Without `replicate`, several regions require
+    `versioning: Enabled`, and each region after the first gets a copy, as with `copies`."""
+    direction: Literal["one-way", "both"] = "both"
+    """How a top-level bucket is copied. With `both`, the writes of each region are copied to all
+    other regions. With `one-way`, only the writes of the first region in `regions` are copied."""
+    key_version: Integer = 1
+    """Change this number to replace the secret keys with which a top-level bucket is copied."""
 
 
 class User(Section):
@@ -277,8 +286,9 @@ class User(Section):
     tags: Tags | None = None
     """The tags of an IAM user. If this field was never declared, tags are left as they are."""
     regions: Texts = ()
-    """The other regions that also get this user, with its groups and managed policies, in a stack
-    without `replicate`. The user has different access keys in each region."""
+    """At the top level, all regions that have this user. Within a region, the other regions that
+    also get this user, in a stack without `replicate`. Without `replicate`, the user's groups and
+    managed policies are copied too, and the user has different access keys in each region."""
 
 
 class Policy(Section):
@@ -406,9 +416,9 @@ class Region(Section):
     backup: Backup | None = None
     """Back up the region on a schedule."""
     buckets: Sequence[Bucket] = ()
-    """The buckets to create."""
+    """The buckets to create. The top-level `buckets` are easier to keep if you remove a region."""
     users: Sequence[User] = ()
-    """The users to create."""
+    """The users to create. The top-level `users` are easier to keep if you remove a region."""
     policies: Sequence[Policy] = ()
     """The managed IAM policies to create."""
     groups: Sequence[Group] = ()
@@ -477,6 +487,10 @@ class Stack(Section):
 
     regions: Sequence[Region] = ()
     """The regions. At least one is required."""
+    buckets: Sequence[Bucket] = ()
+    """The buckets to create, each with its `regions`."""
+    users: Sequence[User] = ()
+    """The users to create, each with its `regions`."""
     substrate: Literal["processes", "containers", "hosts", "kubernetes"] = "processes"
     """Where the nodes run. Processes and containers run on the machine you deploy from."""
     hosts: Sequence[Host] = ()

@@ -60,8 +60,11 @@ class CopyLink:
 
 
 def copy_links(topology: Topology) -> list[CopyLink]:
-    """Return every direction in which a bucket is copied."""
-    return [
+    """Return every direction in which a bucket is copied.
+
+    The order determines the nodes' settings, so it must not depend on where a bucket is declared.
+    """
+    links = [
         CopyLink(bucket.name, source, destination, bucket.copies.key_version)
         for region in topology.regions
         for bucket in region.buckets
@@ -69,6 +72,7 @@ def copy_links(topology: Topology) -> list[CopyLink]:
         for source, destination in permutations((region.name, *sorted(bucket.copies.regions)), 2)
         if bucket.copies.is_mutual or source == region.name
     ]
+    return sorted(links, key=lambda link: link.bucket)
 
 
 def with_copies(topology: Topology) -> Topology:
@@ -110,7 +114,10 @@ def _with_bucket(region: Region, original: Bucket) -> Region:
     # Notification targets belong to a region, and a copy would report every object again.
     inherited = {key: value for key, value in original.settings.items() if key != "notifications"}
     buckets = {bucket.name: bucket for bucket in region.buckets}
-    bucket = buckets.get(original.name, Bucket(original.name, original.force_destroy, inherited))
+    copy = Bucket(
+        original.name, original.force_destroy, inherited, is_top_level=original.is_top_level
+    )
+    bucket = buckets.get(original.name, copy)
     buckets[bucket.name] = replace(bucket, settings={"versioning": "Enabled", **bucket.settings})
     return replace(region, buckets=tuple(buckets.values()))
 

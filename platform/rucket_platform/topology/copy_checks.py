@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 def checking_copies(topology: Topology) -> Iterator[Topology]:
     """Check the lists of regions, and yield the expanded topology for all other checks.
 
-    The stack file has no entry for a copy, so an error in a copy is reported for its region.
+    The stack file has no entry for a copy, so an error in a copy is reported for its region. The
+    copy of a top-level declaration keeps its path, which `settings_file.top_level` translates.
     """
     check_unique([region.name for region in topology.regions], "regions", "name")
     for position, region in enumerate(topology.regions):
@@ -41,7 +42,9 @@ def _located(error: TopologyError, declared: Topology, expanded: Topology) -> To
         for key in ("buckets", "users", "groups", "policies"):
             entries, path = getattr(region, key), f"regions[{position}].{key}"
             for number in range(len(getattr(declared.regions[position], key)), len(entries)):
-                if error.path.startswith(prefix := f"{path}[{number}]."):
+                prefix = f"{path}[{number}]."
+                is_top_level = key in ("buckets", "users") and entries[number].is_top_level
+                if error.path.startswith(prefix) and not is_top_level:
                     return TopologyError(
                         path,
                         f"region {region.name} gets a copy of {entries[number].name!r}, whose "

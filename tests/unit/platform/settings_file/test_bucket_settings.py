@@ -175,6 +175,7 @@ def test_stacks_and_declarations_cover_the_same_bucket_settings():
 
     # One server cannot order these settings after other regions and buckets, as a stack does.
     stack_only = {"force_destroy", "copies", *ROUTING_SETTINGS}
+    stack_only |= {"regions", "direction", "key_version"}  # The copies of a top-level bucket.
     assert declared == set(stack_models.Bucket.model_fields) - stack_only
     assert declared == {"name", *BUCKET_SETTINGS}
     assert dict(stack_models.Notification(target="a")) == dict(NotificationDeclaration(target="a"))

@@ -2,13 +2,15 @@
 
 import json
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.provider.change_classes import as_markdown
 from rucket_platform.settings_file.stack_fields import sections
-from rucket_platform.settings_file.stack_models import Section
 from rucket_platform.settings_file.stack_schema import stack_schema
 from rucket_platform.topology.setting_checks import REGION_WIDE_SETTINGS
+
+if TYPE_CHECKING:
+    from rucket_platform.settings_file.stack_models import Section
 
 ROOT = Path(__file__).parents[2]
 

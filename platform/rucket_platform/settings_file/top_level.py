@@ -111,7 +111,9 @@ def _names(stack: declared.Stack) -> list[str]:
     return [region.name for region in stack.regions]
 
 
-def _regions_of(stack: declared.Stack, entry: _Entry, path: str) -> list[str]:
+def _regions_of(
+    stack: declared.Stack, entry: declared.Bucket | declared.User, path: str
+) -> list[str]:
     """Return the region that manages a declaration, followed by the regions that get a copy."""
     names, path = _names(stack), f"{path}.regions"
     if "regions" in entry.model_fields_set:

@@ -177,8 +177,10 @@ def test_moving_a_declaration_to_the_top_level_changes_no_resource():
         ),
         (
             stack(buckets=[VERSIONED | {"regions": ["us"]}], replicate=True),
-            "buckets[0].regions: with `replicate: true`, every region has all buckets and users. "
-            "Remove this field, or set it to [us, eu].",
+            (
+                "buckets[0].regions: with `replicate: true`, every region has all buckets and "
+                "users. Remove this field, or set it to [us, eu]."
+            ),
         ),
         (
             stack(buckets=[PHOTOS | {"direction": "one-way"}], replicate=True),

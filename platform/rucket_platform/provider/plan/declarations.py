@@ -50,7 +50,7 @@ def declared_entries(topology: Topology) -> dict[str, list[Entry]]:
             origins = _origins(topology, region, entry) if entry.origins else ()
             erases = entry.on_removal is OnRemoval.ERASE or "lifecycle" in entry.settings
             entries.append(
-                replace(entry, origins=origins, inherits_erasure=erases and bool(origins))
+                replace(entry, origins=origins, inherits_erasure=erases and entry.name != BUCKET)
             )
         links = (link for link in copy_links(whole) if link.destination == region.name)
         result[region.name] = [*entries, *(Entry(Kind.COPY_KEY, str(link)) for link in links)]

@@ -160,16 +160,5 @@ def copy_link(entry: Entry) -> CopyLink:
     return CopyLink(bucket, source, destination)
 
 
-def copy_backlog(source: AdminClient, link: CopyLink) -> str:
-    """Describe what the source of a copy has not sent. Empty if nothing is known to be missing."""
-    targets = source.document(f"/_admin/v1/replication/{link.bucket}")["targets"]
-    for target in (each for each in targets if each["target"] == link.target):
-        if target["failures"]:
-            return "the destination has rejected some versions"
-        if target["is_comparing"]:
-            return "existing versions are still being sent"
-    return ""
-
-
 def _present(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if value}

@@ -18,6 +18,7 @@ from rucket_platform.provider.guards.ownership import ADOPT_REGIONS
 from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes
 from rucket_platform.provider.plan import storage
+from rucket_platform.provider.plan.copy_backlog import copy_backlog
 from rucket_platform.provider.plan.declarations import first_ledger
 from rucket_platform.provider.plan.execution import await_delivery, carry_out
 from rucket_platform.provider.plan.ledger import (
@@ -30,7 +31,7 @@ from rucket_platform.provider.plan.ledger import (
     encode,
     merged,
 )
-from rucket_platform.provider.plan.observation import copy_backlog, copy_link, read_contents
+from rucket_platform.provider.plan.observation import copy_link, read_contents
 from rucket_platform.provider.plan.planning import Action, Plan, make_plan
 from rucket_platform.provider.plan.recording import (
     finished,
@@ -38,7 +39,7 @@ from rucket_platform.provider.plan.recording import (
     with_intent,
     with_replicas,
 )
-from rucket_platform.provider.plan.situation import Contents, Situation
+from rucket_platform.provider.plan.situation import Contents, Found, Situation
 from rucket_platform.provider.removal.region_removal import lost_regions
 from rucket_platform.provider.resource_kind import require_connection
 
@@ -99,7 +100,10 @@ class Planner:
             found = {name: self._running(name, inputs["contents"][name]) for name in declared}
             admins = {name: admin for name, admin in found.items() if admin is not None}
         situation, _ = _observed(situation, admins)
-        self._situation = situation = replace(situation, ledger=with_replicas(situation))
+        # The sources stop copying when their nodes restart, so their backlogs count only now.
+        contents = {name: _with_backlogs(situation, name, admins) for name in situation.contents}
+        situation = replace(situation, ledger=with_replicas(situation), contents=contents)
+        self._situation = situation
         self._plan = make_plan(situation)
         if self._plan.refusals:
             raise ResourceRefused("\n".join([*self._plan.refusals, "Nothing was changed."]))
@@ -245,9 +249,7 @@ def _observed(
             contents[name] = read_contents(admin, entries.values(), declared)
         except PlatformError as error:
             problems[name] = str(error)
-    situation = replace(situation, contents=contents)
-    with_backlogs = {name: _with_backlogs(situation, name, admins) for name in contents}
-    return replace(situation, contents=with_backlogs), problems
+    return replace(situation, contents=contents), problems
 
 
 def _with_backlogs(situation: Situation, name: str, admins: Mapping[str, AdminClient]) -> Contents:
@@ -257,7 +259,8 @@ def _with_backlogs(situation: Situation, name: str, admins: Mapping[str, AdminCl
         if entry.kind is Kind.COPY_KEY and key in found and key not in situation.declared_in[name]:
             link = copy_link(entry)
             with suppress(PlatformError, KeyError):  # The source may have lost the bucket.
-                found[key] = replace(found[key], backlog=copy_backlog(admins[link.source], link))
+                backlog = copy_backlog(admins[link.source], admins[name], link)
+                found[key] = Found(backlog=backlog)
     return replace(situation.contents[name], found=found)
 
 

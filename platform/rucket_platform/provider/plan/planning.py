@@ -296,7 +296,8 @@ class _RegionPlanner:
             self._plan.refusals.append(
                 f"Region {source} has not finished copying bucket {bucket} to region "
                 f"{self._region}: {found.backlog}. Run `up` again when `rucket admin replication "
-                f"status {bucket}` shows no backlog in region {source}."
+                f"status {bucket}` shows no backlog in region {source}. If the copying has already "
+                "stopped, declare the copy again first."
             )
         else:
             self._add(Action.DELETE, entry)

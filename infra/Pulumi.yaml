@@ -3,6 +3,7 @@ description: Rucket regions; a stack file per topology.
 runtime:
   name: python
   options:
+    toolchain: pip
     virtualenv: ../.venv
 main: .
 options:

@@ -3,6 +3,7 @@ description: Rucket regions on EC2 instances that the same program creates.
 runtime:
   name: python
   options:
+    toolchain: pip
     virtualenv: ../../.venv
 main: .
 options:

@@ -14,6 +14,7 @@ from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.installation import project_file, scripts_directory, shell_name
 from rucket_platform.resources import package_directory, product_version, resource
 from rucket_platform.stacks.location import check_stack_name
+from rucket_platform.stacks.toolchain import GENERATED
 
 _AWS, _PYTHON = "aws", "python"
 _TEMPLATES = {
@@ -109,13 +110,15 @@ def _program_files(template: str) -> dict[str, str]:
 
 def _project(directory: Path) -> str:
     name = re.sub(r"[^A-Za-z0-9_.-]+", "-", directory.name).strip("-.")[:100] or "rucket"
-    lines = [f"name: {json.dumps(name)}", f"description: Created with Rucket {product_version()}."]
+    lines = [
+        f"name: {json.dumps(name)}",
+        f"description: {GENERATED} {product_version()}.",
+        "runtime:\n  name: python\n  options:",
+        "    toolchain: pip # Ignore any uv.lock or poetry.lock in a parent directory.",
+    ]
     environment = _project_virtualenv(directory)
-    if environment is None:
-        lines.append("runtime: python")
-    else:
+    if environment is not None:
         lines += [
-            "runtime:\n  name: python\n  options:",
             f"    virtualenv: {json.dumps(environment)}",
             "plugins:\n  providers:\n    - name: rucket",
             f"      path: {json.dumps(f'{environment}/bin')}",

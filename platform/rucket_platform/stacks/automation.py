@@ -17,6 +17,7 @@ from rucket_platform.invocation import command
 from rucket_platform.stacks.display import EngineDisplay, EngineLog
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
 from rucket_platform.stacks.stack_file import engine_stack_file
+from rucket_platform.stacks.toolchain import select_toolchain
 from rucket_platform.stacks.workspace import (
     Workspace,
     environment,
@@ -64,6 +65,11 @@ class Engine:
         This prevents the engine from writing its encryption settings to the checked-in stack file.
         """
         prepare(self._workspace)
+        if file := select_toolchain(self._workspace.infra):
+            self._progress.log(
+                f"added `toolchain: pip` to {file}, so that Pulumi ignores the lock files of other "
+                "Python projects"
+            )
         if (
             self._stack_exists()
         ):  # Creating needs the lock, which an interrupted `up` may still hold.

@@ -127,6 +127,9 @@ def _project(directory: Path) -> str:
         "options:",
         "  # Check what really runs before each update, so that `up` restarts nodes that died.",
         "  refresh: always",
+        "rucketctl:",
+        "  # On a terminal, `up` asks before it erases data or replaces a machine.",
+        "  confirm: true",
     ]
     return "\n".join(lines) + "\n"
 

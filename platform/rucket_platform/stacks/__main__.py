@@ -31,8 +31,9 @@ from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.services.endpoint import LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringServices
-from rucket_platform.stacks.automation import Engine
+from rucket_platform.stacks.automation import Engine, PausedForRestore
 from rucket_platform.stacks.backups import back_up
+from rucket_platform.stacks.confirmation import confirm
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
@@ -45,10 +46,6 @@ from rucket_platform.stacks.recovery_secrets import (
 )
 from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
-from rucket_platform.stacks.replication_shutdown import (
-    require_remaining_region,
-    unreplicated_regions,
-)
 from rucket_platform.stacks.rollback import has_rollback, rollback_variables
 from rucket_platform.stacks.status import (
     certificates_due,
@@ -78,6 +75,7 @@ from rucket_platform.tools.progress import Progress
 from rucket_platform.topology.backups import BACKUP
 
 if TYPE_CHECKING:
+    from rucket_platform.stacks.display import Changes
     from rucket_platform.stacks.outputs import DeploymentOutputs
     from rucket_platform.tools.pinned import ToolSet
 
@@ -90,7 +88,8 @@ _PIN_TIMEOUT_S = 60
 class Commands:
     """The commands that operate on a stack. Results go to stdout, and progress goes to stderr."""
 
-    def __init__(self, workspace: Workspace) -> None:
+    def __init__(self, workspace: Workspace, *, is_confirmed: bool = False) -> None:
+        self._is_confirmed = is_confirmed
         self._workspace = workspace
         self._progress = Progress(Console(stderr=True))
         self._tools: ToolSet = ensure_tools(self._progress)
@@ -101,11 +100,10 @@ class Commands:
     def up(self) -> int:
         """Deploy the stack and print usage examples."""
         stack = self._workspace.stack
-        self._require_remaining_region()
-        changes = self._engine.up()
+        changes = self._deploy()
         _print(
-            f"stack {stack} is up (resources changed: {changes})"
-            if changes
+            f"stack {stack} is up (resources changed: {changes.count})"
+            if changes.count
             else f"{stack} is already up"
         )
         deployment = read_outputs(self._engine.outputs())
@@ -123,6 +121,15 @@ class Commands:
         ):
             _print("\n" + reminder)
         return 0
+
+    def _deploy(self) -> Changes:
+        if not self._is_confirmed:
+            confirm(
+                self._workspace,
+                lambda: self._engine.preview(is_quiet=True).destructive,
+                self._progress.log,
+            )
+        return self._engine.up()
 
     def secrets(self, file: Path) -> int:
         """Save everything that a restore needs besides the backup."""
@@ -175,19 +182,13 @@ class Commands:
     def preview(self) -> int:
         """Show what `up` would change, or why it would be refused."""
         stack = self._workspace.stack
-        self._require_remaining_region()
-        changes = self._engine.preview()
+        changes = self._engine.preview().count
         _print(
             f"resources that would change in stack {stack}: {changes}"
             if changes
             else f"{stack} is up to date"
         )
         return 0
-
-    def _require_remaining_region(self) -> None:
-        separate = unreplicated_regions(self._workspace.stack_file)
-        if separate is not None and "regions" in (outputs := self._engine.last_outputs()):
-            require_remaining_region(read_outputs(outputs), separate)
 
     def finish(self) -> int:
         """Finalize the upgrade in each region.
@@ -236,7 +237,7 @@ class Commands:
         os.environ.update(variables)
         previous = " and ".join(variables.values())
         try:
-            self._engine.up()
+            self._deploy()
         except StackError as error:
             if NEWER_FORMAT not in str(error):
                 raise
@@ -358,7 +359,7 @@ def main(arguments: list[str] | None = None) -> int:
     if not uses_make():  # messages repeat the stack as the user spelled it
         os.environ[STACK_VARIABLE] = options.stack or os.environ.get(STACK_VARIABLE, "")
     try:
-        commands = Commands(open_workspace(options.stack))
+        commands = Commands(open_workspace(options.stack), is_confirmed=vars(options).get("yes", False))
         if options.command == "outputs":
             return commands.outputs(show_secrets=options.show_secrets)
         if options.command == "credentials":
@@ -369,6 +370,9 @@ def main(arguments: list[str] | None = None) -> int:
             return commands.backup(options.region)
         run = getattr(commands, options.command)
         return int(run(_pin_request(options)) if options.command == "pin" else run())
+    except PausedForRestore as pause:
+        print(f"paused: {pause}", file=sys.stderr)  # noqa: T201 -- a command's output
+        return _EXIT_FAILED  # A script must not continue as if the stack were up.
     except (PlatformError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED
@@ -416,6 +420,13 @@ def _parser() -> argparse.ArgumentParser:
                 "several"
             ),
         )
+        if name in ("up", "rollback"):
+            subparser.add_argument(
+                "-y",
+                "--yes",
+                action="store_true",
+                help="do not ask before erasing data or replacing a machine",
+            )
         if name == "outputs":
             subparser.add_argument(
                 "--show-secrets",

@@ -14,7 +14,7 @@ from pulumi import automation
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
-from rucket_platform.stacks.display import EngineDisplay, EngineLog
+from rucket_platform.stacks.display import Changes, EngineDisplay, EngineLog
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
 from rucket_platform.stacks.stack_file import engine_stack_file
 from rucket_platform.stacks.toolchain import select_toolchain
@@ -34,6 +34,10 @@ if TYPE_CHECKING:
 
 # The nodes of a new cluster wait for each other, so parallelism must not depend on the core count.
 _PARALLEL = 128
+
+
+class PausedForRestore(StackError):
+    """`up` has stopped where the operator requested. The message gives the next steps."""
 
 
 class _PulumiExecutable(automation.PulumiCommand):
@@ -88,10 +92,11 @@ class Engine:
                     workspace.qualified_stack, work_dir=directory, opts=self._options()
                 )
 
-    def up(self) -> int:
-        """Deploy the stack and return the number of changed resources.
+    def up(self) -> Changes:
+        """Deploy the stack and return its changes.
 
         Raises:
+            PausedForRestore: The deployment stopped before the contents of an empty region.
             StackError: The deployment failed. The message names the resources and the reasons.
         """
         self.create_stack()
@@ -101,8 +106,8 @@ class Engine:
             lambda stack, **options: stack.up(show_secrets=False, **options),
         )
 
-    def preview(self) -> int:
-        """Show what `up` would do, and return how many resources it would change.
+    def preview(self, *, is_quiet: bool = False) -> Changes:
+        """Return what `up` would change, and show each change unless `is_quiet` is set.
 
         Raises:
             StackError: `up` would be refused. The message gives the reason.
@@ -113,6 +118,7 @@ class Engine:
             "a few seconds",
             lambda stack, **options: stack.preview(**options),
             is_preview=True,
+            is_quiet=is_quiet,
         )
 
     def destroy(self) -> int:
@@ -126,7 +132,7 @@ class Engine:
             "removing",
             "under half a minute",
             lambda stack, **options: stack.destroy(show_secrets=False, **options),
-        )
+        ).count
 
     def outputs(self) -> dict[str, Any]:
         """Return the stack's outputs with secrets decrypted.
@@ -201,7 +207,8 @@ class Engine:
         operate: Callable[..., object],
         *,
         is_preview: bool = False,
-    ) -> int:
+        is_quiet: bool = False,
+    ) -> Changes:
         self._cached_outputs = None
         if break_stale_locks(self._workspace):
             self._progress.log("removing the lock left by an interrupted run")
@@ -220,7 +227,8 @@ class Engine:
             engine_stack_file(self._workspace, self._salt) as config_file,
             interrupts_deferred(),
         ):
-            display = EngineDisplay(self._progress, show, is_preview=is_preview)
+            print_line = (lambda _: None) if is_quiet else self._progress.log
+            display = EngineDisplay(print_line, show, is_preview=is_preview)
             try:
                 result = operate(
                     stack,
@@ -232,12 +240,14 @@ class Engine:
                     parallel=_PARALLEL,
                 )
             except automation.CommandError as error:
+                if display.pause and not display.problems:
+                    raise PausedForRestore(display.pause) from error
                 raise self._failure(title, error, display.problems) from error
             finally:
                 log.close()
         if isinstance(result, automation.UpResult):
             self._cached_outputs = result.outputs
-        return display.change_count
+        return display.changes
 
     def _failure(
         self, title: str, error: automation.CommandError, problems: list[str]

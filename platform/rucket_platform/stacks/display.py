@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from pulumi.automation import EngineEvent, OpType, StepEventMetadata
 
 from rucket_platform.installation import scripts_directory
 from rucket_platform.provider.discovery import EXECUTABLE
+from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
+from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
-
-    from rucket_platform.tools.progress import Progress
 
 _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.CREATE: ("+", "created"),
@@ -22,6 +23,7 @@ _VERBS: dict[OpType, tuple[str, str]] = {
     OpType.CREATE_REPLACEMENT: ("+", "recreated"),
     OpType.DELETE_REPLACED: ("-", "removed, to be replaced"),
     OpType.IMPORT: ("=", "imported"),
+    OpType.IMPORT_REPLACEMENT: ("=", "imported as a replacement"),
 }
 # Generic messages that the engine appends after the actual error.
 _NOISE = (
@@ -32,8 +34,14 @@ _NOISE = (
 _SINGLE_ERROR_PREFIX = (
     "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
 )
-_PROVIDER = "pulumi:providers:rucket"
-_REGION = "rucket:platform:Region"
+_PLAN = "Plan: "
+_ERASURE = "erase "
+_ADOPTED = "Adopted "
+_BOOKKEEPING = ("rucket:platform:", "pulumi:")
+_RELEASE = "rucket:platform:HelmRelease"
+_MONITORING = "rucket:platform:Monitoring"
+_PAUSE = "rucket:platform:RestorePause"
+_NODES = ("rucket:platform:Node", "rucket:platform:HostNode", _RELEASE)
 _CONTENT_KINDS = {
     "rucket:platform:Bucket": "bucket",
     "rucket:platform:BucketRouting": "replication and routing of",
@@ -65,36 +73,58 @@ _KINDS = _CONTENT_KINDS | {
 }
 
 
+@dataclass(slots=True)
+class Changes:
+    """What an operation has changed, or what it would change in a preview.
+
+    Attributes:
+        subjects: The URN of each changed resource, and the text of each planned removal.
+        destructive: The changes that can erase data or replace a machine, such as `erase node a`.
+        adds_nodes: Whether a node was created.
+    """
+
+    subjects: set[str] = field(default_factory=set)
+    destructive: list[str] = field(default_factory=list)
+    adds_nodes: bool = False
+
+    @property
+    def count(self) -> int:
+        """The number of changes. A replacement counts once."""
+        return len(self.subjects)
+
+
 class EngineDisplay:
     """Converts engine events to progress lines.
 
+    Args:
+        log: Prints a permanent line.
+        show: Replaces the description of the current step.
+
     Attributes:
         problems: The errors that the engine reported, in order.
-        change_count: The number of resources that changed, or that would change in a preview.
+        pause: The next steps, if the engine has stopped for a restore as the operator requested.
     """
 
     def __init__(
-        self, progress: Progress, show: Callable[[str], None], *, is_preview: bool = False
+        self, log: Callable[[str], None], show: Callable[[str], None], *, is_preview: bool = False
     ) -> None:
         self._tense = "would be " if is_preview else ""
         # `rucketctl` puts its own provider on PATH, so the user cannot act on this warning.
         self._warnings = {f"using {EXECUTABLE} from $PATH at {scripts_directory() / EXECUTABLE}"}
-        self._progress = progress
+        self._log = log
         self._show = show
-        self._declared_urns: set[str] = set()
         self.problems: list[str] = []
-        self.change_count = 0
+        self.pause = ""
+        self.changes = Changes()
 
     def on_event(self, event: EngineEvent) -> None:
         """Handle an engine event."""
         if event.resource_pre_event is not None:
-            step = event.resource_pre_event.metadata
-            if step.op in (OpType.SAME, OpType.UPDATE):
-                self._declared_urns.add(step.urn)
-            if step.type in _KINDS and step.op in _VERBS:
+            if _is_shown(step := event.resource_pre_event.metadata):
                 self._show(_title(step))
         elif event.res_outputs_event is not None:
-            self._finished(event.res_outputs_event.metadata)
+            if _is_shown(step := event.res_outputs_event.metadata):
+                self._finished(step)
         elif event.diagnostic_event is not None and event.diagnostic_event.severity == "error":
             self._problem(event.diagnostic_event.urn, event.diagnostic_event.message)
         elif event.diagnostic_event is not None and event.diagnostic_event.severity == "warning":
@@ -103,39 +133,38 @@ class EngineDisplay:
             self._show(event.diagnostic_event.message.strip())
 
     def _finished(self, step: StepEventMetadata) -> None:
-        if step.type not in _KINDS or step.op not in _VERBS:
-            return
-        self.change_count += 1
+        self.changes.subjects.add(step.urn)
+        self.changes.adds_nodes |= step.op is OpType.CREATE and step.type in _NODES
         sign, verb = _VERBS[step.op]
-        if step.op is OpType.DELETE and self._only_leaves_stack(step):
-            verb = "removed from the stack"
+        if step.op in (OpType.DELETE, OpType.DELETE_REPLACED):
+            if _is_forgotten(step):
+                verb = verb.replace("removed", "removed from the stack")
+            elif action := _destructive_action(step):
+                self.changes.destructive.append(f"{action} {_title(step)}")
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
-        self._progress.log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
-
-    def _only_leaves_stack(self, step: StepEventMetadata) -> bool:
-        """Return whether the engine forgets a resource without deleting it from the server.
-
-        The contents of a removed region have `deleted_with`, which events do not report. However,
-        the engine reports every declared region before it deletes anything.
-        """
-        if step.old is None:
-            return False
-        parent = step.old.parent
-        is_in_region = parent.rpartition("::")[0].endswith(_REGION)
-        is_region_removed = is_in_region and parent not in self._declared_urns
-        return bool(step.old.retain_on_delete) or (
-            step.type in _CONTENT_KINDS and is_region_removed
-        )
+        self._log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
 
     def _warn(self, message: str) -> None:
         text = message.removeprefix("warning: ")
-        if text not in self._warnings:
-            self._warnings.add(text)
-            self._progress.log(f"warning: {text}")
+        if text in self._warnings:
+            return
+        self._warnings.add(text)
+        if text.startswith(_PLAN):
+            removal = text.removeprefix(_PLAN)
+            self.changes.subjects.add(removal)
+            if removal.startswith(_ERASURE):
+                self.changes.destructive.append(removal)
+            self._log(f"  - {removal}")
+        elif text.startswith(_ADOPTED):
+            self._log(f"  = adopted {text.removeprefix(_ADOPTED)}")
+        else:
+            self._log(f"warning: {text}")
 
     def _problem(self, urn: str | None, message: str) -> None:
         text = message.strip().removeprefix("error: ").removeprefix(_SINGLE_ERROR_PREFIX)
-        if text and not text.startswith(_NOISE) and text not in self.problems:
+        if urn and urn.rpartition("::")[0].endswith(_PAUSE):
+            self.pause = text
+        elif text and not text.startswith(_NOISE) and text not in self.problems:
             self.problems.append(f"{_name(urn)}: {text}" if urn else text)
 
 
@@ -157,8 +186,34 @@ class EngineLog:
         self._file.close()
 
 
+def _is_shown(step: StepEventMetadata) -> bool:
+    """Whether a step changes something real, as opposed to a component or an internal record."""
+    if step.op not in _VERBS:
+        return False
+    is_custom = any(state is not None and state.custom for state in (step.old, step.new))
+    return step.type in _KINDS or (is_custom and not step.type.startswith(_BOOKKEEPING))
+
+
+def _is_forgotten(step: StepEventMetadata) -> bool:
+    """Whether a deletion only affects the state. A deployment's plan removes its contents."""
+    is_retained = step.old is not None and bool(step.old.retain_on_delete)
+    return is_retained or (step.type in _CONTENT_KINDS and f"{DEPLOYMENT_TYPE}$" in step.urn)
+
+
+def _destructive_action(step: StepEventMetadata) -> str | None:
+    """Return the verb for a deletion that can erase data or replace a machine."""
+    is_replaced = step.op is OpType.DELETE_REPLACED
+    # Any resource of another provider may be a machine or a disk. The chart values that decide the
+    # fate of a release's volumes are secret, so the event does not contain them.
+    if step.type not in _KINDS or step.type == _RELEASE or (is_replaced and step.type in _NODES):
+        return "replace" if is_replaced else "delete"
+    inputs = (step.old.inputs if step.old else None) or {}
+    deletes_data = step.type in (*_NODES, _MONITORING) and inputs.get("data") == DataRemoval.DELETE
+    return "erase" if deletes_data or inputs.get("force_destroy") else None
+
+
 def _title(step: StepEventMetadata) -> str:
-    return f"{_KINDS[step.type]} {_name(step.urn)}"
+    return f"{_KINDS.get(step.type, step.type)} {_name(step.urn)}"
 
 
 def _name(urn: str) -> str:

@@ -66,6 +66,7 @@ class Workspace:
         file: The stack file, if it is not `Pulumi.<stack>.yaml` in `infra`.
         is_standalone: Whether the project in `infra` is generated for `file`.
         uses_login: Whether Pulumi runs with the user's own backend, login and passphrase.
+        confirms: Whether the project wants `up` to ask before a destructive change.
     """
 
     infra: Path
@@ -78,6 +79,7 @@ class Workspace:
     file: Path | None = None
     is_standalone: bool = False
     uses_login: bool = False
+    confirms: bool = False
 
     @property
     def qualified_stack(self) -> str:
@@ -156,6 +158,7 @@ def open_workspace(stack: str | None) -> Workspace:
         organization=location.organization,
         file=location.file,
         is_standalone=project is None,
+        confirms=_confirms(project or {}),
     )
     if project and not _has_own_backend(workspace):
         backend = selected_backend(project)
@@ -172,6 +175,19 @@ def missing_stack_file(workspace: Workspace) -> StackError:
     return StackError(
         f"the stack file {workspace.stack_file} does not exist. Available stacks: {known}"
     )
+
+
+def _confirms(project: Mapping[str, object]) -> bool:
+    match project.get("rucketctl"):
+        case None | {"confirm": False}:
+            return False
+        case {"confirm": True}:
+            return True
+        case other:
+            raise StackError(
+                f"`rucketctl` in Pulumi.yaml is {other!r}. Set it to `{{confirm: true}}` or "
+                "`{confirm: false}`."
+            )
 
 
 def _has_own_backend(workspace: Workspace) -> bool:

@@ -24,6 +24,7 @@ from rucket_platform.stacks.workspace import (
     prepare,
 )
 from rucket_platform.tools.pinned import ToolSet
+from tests.support.paths import REPOSITORY
 
 _TOOLS = ToolSet(Path("/nowhere"), "test")
 _CLOUD = "https://api.pulumi.com"
@@ -241,3 +242,21 @@ def test_an_interrupted_creation_of_a_foreign_resource_is_kept_and_reported(tmp_
         drop_pending_operations(workspace, orphaned)
 
     assert (len(repeatable.pending), len(orphaned.pending)) == (0, 2)
+
+
+def test_every_project_selects_its_toolchain(project, tmp_path):
+    (tmp_path / "dev.yaml").write_text("config: {}\n")
+    standalone = open_workspace(str(tmp_path / "dev.yaml"))
+    prepare(standalone)
+
+    for directory in (project, standalone.infra, REPOSITORY / "infra", REPOSITORY / "infra/aws"):
+        runtime = yaml.safe_load((directory / "Pulumi.yaml").read_text())["runtime"]
+        assert runtime["options"]["toolchain"] == "pip"
+
+
+def test_only_a_new_project_asks_for_confirmation(project):
+    assert open_workspace(str(project / "Pulumi.prod.yaml")).confirms
+
+    (project / "Pulumi.yaml").write_text("name: storage\nruntime: python\n")
+
+    assert not open_workspace(str(project / "Pulumi.prod.yaml")).confirms

@@ -15,12 +15,33 @@ from rucket_platform.stacks.display import EngineDisplay
 from rucket_platform.tools.progress import Progress
 
 
-def _display(*events, **options):
+DEPLOYMENT = "rucket:platform:Deployment$rucket:platform:Region$"
+MACHINE = "aws:ec2/instance:Instance"
+
+
+def _run(*events, **options):
     output = io.StringIO()
-    display = EngineDisplay(Progress(Console(file=output)), print, **options)
+    display = EngineDisplay(Progress(Console(file=output)).log, print, **options)
     for event in events:
         display.on_event(event)
-    return display.change_count, output.getvalue()
+    return display, output.getvalue()
+
+
+def _display(*events, **options):
+    display, text = _run(*events, **options)
+    return display.changes.count, text
+
+
+def _step(op, token, parents="", **state):
+    urn = f"urn:pulumi:test::rucket::{parents}{token}::ci"
+    state = {"urn": urn, "type": token, "custom": True, **state}
+    step = {"urn": urn, "type": token, "op": op, "new" if op == "create" else "old": state}
+    return EngineEvent.from_json({"resOutputsEvent": {"metadata": step}})
+
+
+def _message(text, severity="warning", **fields):
+    event = {"message": f"{text}\n", "severity": severity, **fields}
+    return EngineEvent.from_json({"diagnosticEvent": event})
 
 
 def _preview_update(token):
@@ -41,26 +62,75 @@ def test_a_bucket_that_stays_on_the_server_is_not_shown_as_removed(is_retained, 
 
 
 @pytest.mark.parametrize(
-    ("kind", "parent", "parent_ops", "line"),
+    ("kind", "parents", "line"),
     [
-        ("UserKeys", "Region", [], "access keys of ci removed from the stack"),
-        ("Bucket", "Region", ["refresh"], "bucket ci removed from the stack"),
-        ("UserKeys", "Region", ["refresh", "same"], "access keys of ci removed"),
-        ("Bucket", "Region", ["update"], "bucket ci removed"),
-        ("Node", "Region", [], "node ci removed"),
-        ("Bucket", "Other", [], "bucket ci removed"),
+        ("UserKeys", DEPLOYMENT, "access keys of ci removed from the stack"),
+        ("Bucket", DEPLOYMENT, "bucket ci removed from the stack"),
+        ("BucketRouting", DEPLOYMENT, "replication and routing of ci removed from the stack"),
+        ("Node", DEPLOYMENT, "node ci removed"),
+        ("Bucket", "", "bucket ci removed"),
     ],
 )
-def test_the_contents_of_a_removed_region_only_leave_the_stack(kind, parent, parent_ops, line):
-    token = f"rucket:platform:{parent}"
-    urn = f"urn:pulumi:test::rucket::rucket:platform:Deployment${token}::eu"
-    old = {"urn": "::ci", "type": f"rucket:platform:{kind}", "parent": urn}
-    events = [
-        *({"resourcePreEvent": {"metadata": {"urn": urn, "op": op}}} for op in parent_ops),
-        {"resOutputsEvent": {"metadata": {**old, "op": "delete", "old": old}}},
-    ]
+def test_the_contents_of_a_deployment_only_leave_the_stack(kind, parents, line):
+    assert _display(_step("delete", f"rucket:platform:{kind}", parents)) == (1, f"  - {line}\n")
 
-    assert _display(*map(EngineEvent.from_json, events)) == (1, f"  - {line}\n")
+
+def test_a_replaced_machine_of_another_provider_is_one_change():
+    steps = [_step(op, MACHINE) for op in ("delete-replaced", "replace", "create-replacement")]
+
+    assert _display(*steps, is_preview=True) == (
+        1,
+        f"  - {MACHINE} ci would be removed, to be replaced\n  + {MACHINE} ci would be recreated\n",
+    )
+
+
+def test_components_and_providers_are_hidden():
+    steps = _step("create", "my:app:Site", custom=False), _step("update", "pulumi:providers:aws")
+
+    assert _display(*steps) == (0, "")
+
+
+def test_each_planned_removal_is_one_change_and_an_adoption_is_not_a_warning():
+    erasure = "erase bucket photos in region us (3 versions, 12 bytes)"
+    texts = f"Plan: {erasure}", f"warning: Plan: {erasure}", "Plan: delete key A", "Adopted user b"
+
+    display, text = _run(*map(_message, texts))
+
+    assert text == f"  - {erasure}\n  - delete key A\n  = adopted user b\n"
+    assert (display.changes.count, display.changes.destructive) == (2, [erasure])
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        (_step("delete-replaced", MACHINE), [f"replace {MACHINE} ci"]),
+        (_step("delete", MACHINE), [f"delete {MACHINE} ci"]),
+        (_step("delete", MACHINE, retainOnDelete=True), []),
+        (_step("update", MACHINE), []),
+        (_step("delete-replaced", "rucket:platform:HostNode"), ["replace node ci"]),
+        (_step("delete", "rucket:platform:Node", inputs={"data": "keep"}), []),
+        (_step("delete", "rucket:platform:Node", inputs={"data": "delete"}), ["erase node ci"]),
+        (_step("delete", "rucket:platform:HelmRelease"), ["delete release ci"]),
+        (
+            _step("delete", "rucket:platform:Bucket", inputs={"force_destroy": True}),
+            ["erase bucket ci"],
+        ),
+        (_step("delete", "rucket:platform:Bucket", DEPLOYMENT, inputs={"force_destroy": True}), []),
+    ],
+)
+def test_erasures_and_replacements_are_destructive(step, expected):
+    assert _run(step, is_preview=True)[0].changes.destructive == expected
+
+
+def test_the_pause_for_a_restore_is_not_a_problem():
+    urn = f"urn:pulumi:test::rucket::{DEPLOYMENT}rucket:platform:RestorePause::eu-restore"
+
+    display, _ = _run(
+        _message("Region eu is ready for its restore.", "error", urn=urn),
+        _message("update failed", "error"),
+    )
+
+    assert (display.pause, display.problems) == ("Region eu is ready for its restore.", [])
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ APP = {"name": "app", "iam": True, "policies": ["arn:aws:iam::aws:policy/AmazonS
 
 def restore(project, variables):
     message = project.run("up", expect=1, extra=variables).err
+    assert "failed" not in message
     command = re.search(r"`rucket (restore .*?)`", message)
     assert command, message
     result = run_rucket(*shlex.split(command[1]))
@@ -111,6 +112,7 @@ def test_the_saved_file_and_an_outside_backup_restore_an_erased_stack(project, t
         project.s3("eu").put_object(Bucket="photos", Key="before", Body=BODY)
         project.run("backup")
         assert "would erase the master keys" in project.run("down", expect=1).err
+        assert read(project.s3("eu"), "before") == BODY
         file = project.directory / "saved.json"
         project.run("secrets", "--output", str(file))
         project.run("down")

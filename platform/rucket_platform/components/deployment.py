@@ -53,9 +53,11 @@ from rucket_platform.provider.resources import (
     ReplicationArgs,
 )
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
+from rucket_platform.settings_file.backup_section import backup_settings
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
-from rucket_platform.topology.backups import destinations_first
-from rucket_platform.topology.encryption import declared_key_digests
+from rucket_platform.topology import DataRemoval
+from rucket_platform.topology.backups import BACKUP, destinations_first
+from rucket_platform.topology.encryption import declared_key_digests, key_digest
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -122,6 +124,7 @@ class Deployment(pulumi.ComponentResource):
         )
         self._guarded: list[pulumi.Resource] = []
         self._catch_ups: list[pulumi.Resource] = []
+        self._region_components: list[pulumi.Resource] = []
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
         )
@@ -143,11 +146,12 @@ class Deployment(pulumi.ComponentResource):
         )
         self.monitoring, services = create_monitoring(monitored, self._child_options())
         self._guarded += services
-        RemovalGuard(
+        removal_guard = RemovalGuard(
             f"{name}-removal",
             RemovalGuardArgs([region.name for region in topology.regions]),
             pulumi.ResourceOptions(parent=self, depends_on=[*self._guarded, *endpoints]),
         )
+        self._guard_master_keys(removal_guard)
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
 
@@ -225,6 +229,7 @@ class Deployment(pulumi.ComponentResource):
         create_removals(
             self._name, topology, regions, pulumi.ResourceOptions(parent=self, depends_on=needed)
         )
+        self._region_components += regions.values()
         return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
@@ -255,6 +260,27 @@ class Deployment(pulumi.ComponentResource):
         resource = MasterKeys(f"{self._name}-master-keys", args, opts)
         self._guarded.append(resource)
         return DeliveredKeys(declared, resource)
+
+    def _guard_master_keys(self, last: pulumi.Resource) -> None:
+        """Declare the resource that a destroy deletes first, which refuses if keys are unsaved."""
+        declared = self._args.topology
+        backups = sorted(filter(None, map(_outside_backup, declared.regions)))
+        if self._keys is None or declared.data is not DataRemoval.DELETE or not backups:
+            return
+        assert declared.encryption is not None
+        digests = self._keys.resource.keys.apply(
+            lambda keys: [key_digest(key["master_key"]) for key in keys]
+        )
+        args = MasterKeysArgs(
+            self._layouts,
+            declared.encryption.key_version,
+            outside_backups=backups,
+            key_digests=pulumi.Output.unsecret(digests),
+            stack=pulumi.get_stack(),
+            data=declared.data.value,
+        )
+        options = pulumi.ResourceOptions(parent=self, depends_on=[last, *self._region_components])
+        MasterKeys(f"{self._name}-key-guard", args, options)
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
         declared = self._args.topology
@@ -365,6 +391,16 @@ class Deployment(pulumi.ComponentResource):
 
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self, depends_on=[self._check])
+
+
+def _outside_backup(region: topology.Region) -> str | None:
+    """Return the target of the region's backup if that backup outlives the stack."""
+    if region.backup is not None:
+        return None if region.backup.region else str(backup_settings(region.backup)["target"])
+    charted = region.kubernetes.values.get("settings") if region.kubernetes else None
+    sources = (region.settings, *(node.settings for node in region.nodes), charted or {})
+    targets = ((settings.get(BACKUP) or {}).get("target") for settings in sources)
+    return next((str(target) for target in targets if target), None)
 
 
 def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> None:

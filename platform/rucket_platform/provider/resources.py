@@ -640,6 +640,10 @@ class MasterKeysArgs:
 
     layouts: list[dict[str, Any]]
     key_version: int
+    outside_backups: list[str] | None = None
+    key_digests: pulumi.Input[list[str]] | None = None
+    stack: str | None = None
+    data: str | None = None
 
 
 class MasterKeys(_Resource[MasterKeysArgs]):

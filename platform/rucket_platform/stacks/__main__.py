@@ -39,8 +39,7 @@ from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, w
 from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
 from rucket_platform.stacks.recovery_secrets import (
     collect_secrets,
-    erases_master_keys,
-    require_saved_keys,
+    guard_older_state,
     save_reminder,
     save_secrets,
 )
@@ -276,10 +275,12 @@ class Commands:
                 if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token, NodeKind.token):
                     require_stack_file(entry.get("inputs") or {}, consent)
                     permitted_state(entry["type"], entry.get("outputs") or {}, consent)
-        if not consent.keeps_data and erases_master_keys(resources):
-            outputs = self._engine.last_outputs()
-            if "regions" in outputs:
-                require_saved_keys(self._workspace, read_outputs(outputs), resources)
+        if not consent.keeps_data:
+            guard_older_state(self._workspace, resources, self._last_deployment)
+
+    def _last_deployment(self) -> DeploymentOutputs | None:
+        outputs = self._engine.last_outputs()
+        return read_outputs(outputs) if "regions" in outputs else None
 
     def status(self) -> int:
         """Show the live status of nodes and replication. Returns 1 unless everything is running."""
@@ -359,7 +360,9 @@ def main(arguments: list[str] | None = None) -> int:
     if not uses_make():  # messages repeat the stack as the user spelled it
         os.environ[STACK_VARIABLE] = options.stack or os.environ.get(STACK_VARIABLE, "")
     try:
-        commands = Commands(open_workspace(options.stack), is_confirmed=vars(options).get("yes", False))
+        commands = Commands(
+            open_workspace(options.stack), is_confirmed=vars(options).get("yes", False)
+        )
         if options.command == "outputs":
             return commands.outputs(show_secrets=options.show_secrets)
         if options.command == "credentials":

@@ -1,6 +1,7 @@
 """Collects what a restore needs besides the backup, for `rucketctl secrets`.
 
-The workspace records a digest of the last saved file, so that `up` can report an outdated file.
+The workspace records a digest of the last saved file, so that `up` can report an outdated file. It
+also records the digests of the saved master keys, which the provider checks before it erases them.
 """
 
 from __future__ import annotations
@@ -14,16 +15,26 @@ from rucket_platform.components.pod_secrets import secret_setting
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
 from rucket_platform.provider.erasure import may_erase
-from rucket_platform.provider.guards.master_keys import MasterKeysKind, deployed_keys
+from rucket_platform.provider.guards.master_keys import (
+    SAVED_KEYS,
+    MasterKeysKind,
+    deployed_keys,
+    is_guard,
+    require_saved_keys,
+)
 from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.regions.credentials import stored_sealing_key
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.substrates.node_files import digest, write_private
-from rucket_platform.substrates.site_files import MasterKey, master_key_settings
+from rucket_platform.substrates.site_files import (
+    MasterKey,
+    configured_master_keys,
+    master_key_settings,
+)
 from rucket_platform.topology.backups import BACKUP
-from rucket_platform.topology.encryption import ENCRYPTION
+from rucket_platform.topology.encryption import ENCRYPTION, key_digest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -43,7 +54,8 @@ def collect_secrets(
     states = [(entry["type"], plaintext(entry.get("outputs") or {})) for entry in resources]
     keys: dict[str, list[MasterKey]] = {}
     for kind, state in states:
-        if kind == MasterKeysKind.token:  # A program can have several deployments.
+        # A program can have several deployments.
+        if kind == MasterKeysKind.token and not is_guard(state):
             keys |= dict.fromkeys((one["name"] for one in state["layouts"]), deployed_keys(state))
     nodes = {state["region"]: state for kind, state in states if kind in _NODE_TYPES}
     regions = {}
@@ -96,27 +108,29 @@ def _destination(backup: Mapping[str, Any], deployment: DeploymentOutputs) -> Re
     return None
 
 
-def erases_master_keys(resources: Sequence[Mapping[str, Any]]) -> bool:
-    """Whether the state lets `down` erase generated master keys."""
-    return any(entry["type"] == MasterKeysKind.token for entry in resources) and any(
-        entry["type"] in _NODE_TYPES and may_erase(plaintext(entry.get("outputs") or {}))
-        for entry in resources
-    )
-
-
-def require_saved_keys(
-    workspace: Workspace, deployment: DeploymentOutputs, resources: Sequence[Mapping[str, Any]]
+def guard_older_state(
+    workspace: Workspace,
+    resources: Sequence[Mapping[str, Any]],
+    read_deployment: Callable[[], DeploymentOutputs | None],
 ) -> None:
-    """Refuse to erase unsaved master keys if a backup will outlive the stack."""
-    document = collect_secrets(workspace.stack, deployment, resources)
-    reminder = save_reminder(workspace, lambda: document)
-    for region in document["regions"].values():
-        backup = region["settings"].get(BACKUP)
-        if reminder and backup and _destination(backup, deployment) is None:
-            raise StackError(
-                f"`down` would erase the master keys that the backups in {backup['target']} need. "
-                f"Nothing was removed. {reminder}"
-            )
+    """Apply the provider's rule for unsaved keys to a state that has no guard yet.
+
+    Releases up to 0.6.0 declared no guard, and `down` does not run the program that would add it.
+    """
+    states = [(entry["type"], plaintext(entry.get("outputs") or {})) for entry in resources]
+    keys = [state for kind, state in states if kind == MasterKeysKind.token]
+    erases = any(kind in _NODE_TYPES and may_erase(state) for kind, state in states)
+    if not keys or any(map(is_guard, keys)) or not erases or not (found := read_deployment()):
+        return
+    document = collect_secrets(workspace.stack, found, resources)
+    backups = filter(None, (one["settings"].get(BACKUP) for one in document["regions"].values()))
+    if outside := [one["target"] for one in backups if _destination(one, found) is None]:
+        require_saved_keys(_key_digests(document), outside, _receipt(workspace).parent)
+
+
+def _key_digests(document: Mapping[str, Any]) -> list[str]:
+    sections = (region["settings"].get(ENCRYPTION) for region in document["regions"].values())
+    return sorted({key_digest(key) for one in sections for key in configured_master_keys(one)})
 
 
 def save_secrets(workspace: Workspace, document: Mapping[str, Any], file: Path) -> None:
@@ -135,6 +149,7 @@ def save_secrets(workspace: Workspace, document: Mapping[str, Any], file: Path) 
         _create_private(file, text)
     _receipt(workspace).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_private(_receipt(workspace), digest(text))
+    write_private(_receipt(workspace).with_name(SAVED_KEYS), "\n".join(_key_digests(document)))
 
 
 def _create_private(file: Path, text: str) -> None:

@@ -4,6 +4,11 @@ The keys are in the stack's state, and every site has a copy that is erased only
 Every write stores the union of all known keys, so an old or lost state cannot drop a key. Earlier
 keys are never removed, because backups may need them. The copies are written before any node
 receives a new key.
+
+The nodes depend on the keys, so a destroy deletes the keys' resource last, when it is too late to
+refuse. A deployment that could erase the keys of an outside backup therefore declares a second
+resource of this type, the guard. It has the input `outside_backups`, holds no key, and depends on
+the whole deployment, so a destroy must delete it first.
 """
 
 from __future__ import annotations
@@ -19,6 +24,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
+from rucket_platform.installation import state_directory
 from rucket_platform.invocation import command
 from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.change_check import layouts_of
@@ -33,6 +39,7 @@ from rucket_platform.substrates.site_files import (
     configured_master_keys,
     parse_key_file,
 )
+from rucket_platform.topology import DataRemoval
 from rucket_platform.topology.encryption import ENCRYPTION, key_digest
 
 if TYPE_CHECKING:
@@ -40,7 +47,10 @@ if TYPE_CHECKING:
 
 IMPORT_KEYS = "RUCKET_IMPORT_KEYS"
 """The environment variable that names a file with master keys to add to the deployment."""
+SAVED_KEYS = "saved-keys.txt"
+"""The file in a stack's directory with the digests of the keys that the operator has saved."""
 
+_GUARD_INPUTS = ("outside_backups", "key_digests", "stack", "data")
 _KEY = re.compile(r"[0-9a-fA-F]{64}")
 _ADOPTED_VERSION = 0
 _PARALLEL_READS = 32
@@ -53,7 +63,11 @@ class MasterKeysKind:
 
     token = "rucket:platform:MasterKeys"
     secrets = frozenset({"master_key"})
-    inputs: Mapping[str, bool] = {"layouts": True, "key_version": True}
+    inputs: Mapping[str, bool] = {
+        "layouts": True,
+        "key_version": True,
+        **dict.fromkeys(_GUARD_INPUTS, False),
+    }
     desired: Mapping[str, Any] = {"stored": True}
 
     def check(self, inputs: Properties) -> dict[str, str]:
@@ -64,15 +78,17 @@ class MasterKeysKind:
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update the keys for a rotation, an import, a new node or a missing copy."""
-        names = changed(("key_version", "stored"), state, inputs)
+        names = changed(("key_version", "stored", *_GUARD_INPUTS), state, inputs)
         if is_unknown(inputs["layouts"]) or set(_sites(state)) != set(_sites(inputs)):
             names.append("layouts")
-        if _merged(state["keys"], _imported()) != state["keys"]:
+        if not is_guard(inputs) and _merged(state["keys"], _imported()) != state["keys"]:
             names.append("keys")
         return dict.fromkeys(names, Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. The keys are unknown if a key will be generated."""
+        if is_guard(inputs):
+            return {**inputs, "keys": []}
         keys = _known(state, _read_all(_sites(inputs)))
         return {**inputs, "keys": UNKNOWN if _needs_new_key(keys, inputs) else keys}
 
@@ -85,6 +101,8 @@ class MasterKeysKind:
         del resource_id
         if not state:
             return None
+        if is_guard(state):
+            return ReadResult(state, inputs)
         found = _read_all(_sites(state))
         is_stored = _known(state, found) == state["keys"] and all(
             isinstance(one, SubstrateError) or one["saved"] == state["keys"]
@@ -95,6 +113,8 @@ class MasterKeysKind:
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Collect the keys, generate a key if one is due, and save them at every site."""
         del resource_id
+        if is_guard(inputs):
+            return {**inputs, "keys": []}
         found = _read_all(_sites(inputs))
         keys = _known(state, found)
         for one in found.values():
@@ -120,8 +140,12 @@ class MasterKeysKind:
 
         Raises:
             ResourceRefused: The field was removed, and the state may have the only copy of a key.
+                The guard refuses a destroy that would erase unsaved keys.
         """
         del resource_id
+        if is_guard(state):
+            _check_destroy(state)
+            return
         on_nodes = {key["master_key"] for key in _known({}, _read_all(_sites(state)))}
         if any(key["master_key"] not in on_nodes for key in state["keys"]) and not is_destroying():
             raise ResourceRefused(
@@ -134,6 +158,47 @@ class MasterKeysKind:
                 found = site.inspect()
                 if not (found["claims"] or found["is_installed"] or found["has_data"]):
                     site.write_claim(None, [])
+
+
+def is_guard(values: Properties) -> bool:
+    """Whether the inputs or the state belong to the guard instead of the keys."""
+    return bool(values.get("outside_backups"))
+
+
+def require_saved_keys(digests: Iterable[str], backups: Iterable[str], directory: Path) -> None:
+    """Refuse to erase master keys unless `rucketctl secrets` has saved them from this machine.
+
+    Args:
+        backups: The targets of the backups that outlive the stack.
+        directory: The stack's local directory.
+    """
+    receipt = directory / SAVED_KEYS
+    saved = read_text(receipt).split() if receipt.exists() else []
+    if set(digests).difference(saved):
+        raise ResourceRefused(
+            f"Removing the stack would erase the master keys that the backups in "
+            f"{', '.join(backups)} need, and this machine has no record that you saved all of "
+            f"them. Nothing was erased. Run `{command('secrets', output='FILE')}`, store the file "
+            "elsewhere, and repeat the command."
+        )
+
+
+def _check_destroy(guard: Properties) -> None:
+    # The provider has already changed `data` to `keep` if the stack file now keeps the data.
+    if guard["data"] != DataRemoval.DELETE or not is_destroying():
+        return
+    # After a failed `up`, the nodes can have a newer key than the guard's state.
+    sites = [one for one in _read_all(_sites(guard)).values() if not isinstance(one, Exception)]
+    digests = [key_digest(key["master_key"]) for one in sites for key in one["saved"]]
+    directory = _local_state() / guard["stack"]
+    require_saved_keys([*guard["key_digests"], *digests], guard["outside_backups"], directory)
+
+
+def _local_state() -> Path:
+    """Return `.rucket`, which contains the project itself if the stack file is standalone."""
+    project = Path.cwd()
+    is_generated = project.parent.match("pulumi/projects")
+    return project.parents[2] if is_generated else state_directory()
 
 
 def require_encryption_field(inputs: Properties) -> None:

@@ -19,6 +19,7 @@ from load_balancer import create_load_balancer, uses_tls
 from machines import Machine, attach_disks, create_instance, prepare_machine
 from network import Network, create_network
 from peering import connect_regions, s3_connections
+from relocation import check_relocation
 from resizing import RollingResize
 from roles import create_on_call_role
 from settings import AwsSettings, read_settings
@@ -126,9 +127,12 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
 
     Raises:
         TopologyError: This program cannot deploy the topology.
-        RunError: An instance type is unsuitable, or the account's vCPU quota is too low.
+        RunError: A region would move, an instance type is unsuitable, or the account's vCPU quota
+            is too low.
     """
-    sites = plan_sites(topology, settings, pulumi.runtime.config.get_config("aws:region"))
+    default_region = pulumi.runtime.config.get_config("aws:region")
+    sites = plan_sites(topology, settings, default_region)
+    check_relocation(sites, default_region)
     types: dict[str, InstanceType] = {}
     for site in sites:
         planned = choose_instance_types(site, settings)

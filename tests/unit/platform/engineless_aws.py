@@ -8,6 +8,7 @@ The argument is a JSON object with these fields:
   values for EC2's filters, such as `instance-type`.
 - `vcpu_quotas`: the quota by AWS region, or null if it may not be read. The default is ample.
 - `unsafe_hosts`: the hosts whose nodes fail `ok-to-stop`.
+- `recorded`: the `type` and the `outputs` of the resources in the stack's state, by URN.
 - `preview`: whether the run is a preview.
 
 The providers' SDKs are replaced by modules that check all arguments against `aws_schema.json`. Set
@@ -51,6 +52,7 @@ class Cloud(Engine):
         self._instances = scenario.get("instances", {})
         self._quotas = scenario.get("vcpu_quotas", {})
         self._default_region = scenario["config"].get("aws:region")
+        self._recorded = scenario.get("recorded", {})
         self._filter_values = _filter_values(scenario)
         self.types, self.outputs, self.events = {}, {}, []
 
@@ -90,6 +92,8 @@ class Cloud(Engine):
         return {}
 
     def call(self, args):
+        if args.token.startswith("pulumi:pulumi:readStack"):
+            return {"outputs": self._recorded}
         name = _snake_key(args.token.rpartition(":")[2])
         try:
             result = self.look_up(name, _snake_case(args.args))

@@ -16,6 +16,10 @@ secrets: .venv/installed ## Save the master keys and all other secrets that a re
 backup: .venv/installed ## Run the scheduled backups now, and wait for them (REGION=eu selects one)
 	@$(RUCKETCTL) backup --stack $(STACK) $(if $(REGION),--region $(REGION))
 
+.PHONY: compare
+compare: .venv/installed ## List the objects that differ between buckets and their copies
+	@$(RUCKETCTL) compare --stack $(STACK) $(ARGS)
+
 .PHONY: pin
 pin: .venv/installed ## Move all clients of the endpoint to a region, and keep them there: make pin REGION=us
 	@$(RUCKETCTL) pin --stack $(STACK) --region "$(or $(REGION),$(error Set REGION to the region for the clients))" $(ARGS)

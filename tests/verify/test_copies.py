@@ -16,9 +16,9 @@ from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
 from rucket_platform.provider.contents.copy_key import CopyKeyKind
 from rucket_platform.settings_file.replication_section import address_settings, target_settings
 from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.stacks.declared_buckets import DeclaredBucket
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.topology.copies import copy_links, routing_of, with_copies
-from rucket_platform.verify.declared_buckets import DeclaredBucket
 from rucket_platform.verify.declared_checks import DeclaredChecks
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner

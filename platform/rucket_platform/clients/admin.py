@@ -407,6 +407,10 @@ class AdminClient:
         """Return the background jobs of all `nodes`, and the jobs that are `paused`."""
         return self._request("GET", "/jobs")
 
+    def bucket_replication(self, bucket: str) -> dict[str, Any]:
+        """Return the progress of a bucket's replication `targets`."""
+        return self._request("GET", f"/replication/{bucket}")
+
     def start_job(self, name: str) -> None:
         """Run a background job on all nodes now, instead of at its next scheduled time."""
         self._request("POST", f"/jobs/{name}/start")

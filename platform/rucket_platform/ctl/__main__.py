@@ -21,7 +21,8 @@ _EXIT_USAGE = 2
 _STACK_COMMANDS = {
     "preview": "show what `up` would change",
     "up": "deploy a stack, or repair it",
-    "status": "show the state of the nodes and of replication",
+    "status": "show the state of the nodes, replication, backups, copies and the canary",
+    "compare": "list the objects that differ between buckets and their copies",
     "outputs": "print endpoints and credentials as JSON",
     "credentials": "print the environment variables for S3 clients",
     "env": "print the environment variables for plain `pulumi`",

@@ -7,6 +7,7 @@ import json
 import os
 import shlex
 import sys
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +15,7 @@ from rich.console import Console
 
 from rucket_platform.clients.front_control import PinRequest
 from rucket_platform.clients.health import first_ready_endpoint
+from rucket_platform.clients.s3 import s3_client
 from rucket_platform.command_line import positive_int
 from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.hosts.rebooting import reboot
@@ -34,7 +36,14 @@ from rucket_platform.provider.services.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine, PausedForRestore
 from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.confirmation import confirm
-from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
+from rucket_platform.stacks.copy_comparison import copied_pairs, differences
+from rucket_platform.stacks.example_commands import (
+    deployment_lines,
+    example_lines,
+    exports_for,
+    region_lines,
+)
+from rucket_platform.stacks.health.summary import findings_table, measure_stack
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
 from rucket_platform.stacks.recovery_secrets import (
@@ -43,8 +52,13 @@ from rucket_platform.stacks.recovery_secrets import (
     save_reminder,
     save_secrets,
 )
-from rucket_platform.stacks.region_admin import admin_of
-from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
+from rucket_platform.stacks.region_admin import admin_of, connection_to
+from rucket_platform.stacks.replication import (
+    join_hints,
+    query_regions,
+    replication_problems,
+    replication_table,
+)
 from rucket_platform.stacks.rollback import has_rollback, rollback_variables
 from rucket_platform.stacks.status import (
     certificates_due,
@@ -107,13 +121,15 @@ class Commands:
         )
         deployment = read_outputs(self._engine.outputs())
         write_ca_file(deployment, self._workspace.ca_file)
-        for line in deployment_lines(deployment):
+        reports = query_regions(deployment.regions) if deployment.replicates else ()
+        for line in deployment_lines(deployment, replication_problems(reports)):
             _print(line)
         for region in deployment.regions:
-            _print("\n" + "\n".join(region_lines(region, stack)))
-        if deployment.replicates:
-            for line in join_hints(query_regions(deployment.regions), stack):
-                _print("\n" + line)
+            _print("\n".join(region_lines(region, stack)))
+        if changes.adds_nodes:
+            _print("\n" + "\n".join(example_lines(deployment, stack)))
+        for line in join_hints(reports, stack):
+            _print("\n" + line)
         self._report_pending_upgrades(deployment)
         if deployment.needs_saved_secrets and (
             reminder := save_reminder(self._workspace, lambda: self._secrets(deployment))
@@ -283,7 +299,7 @@ class Commands:
         return read_outputs(outputs) if "regions" in outputs else None
 
     def status(self) -> int:
-        """Show the live status of nodes and replication. Returns 1 unless everything is running."""
+        """Show the live status of the stack. Returns 1 if anything is wrong or unknown."""
         resources = self._engine.resources()
         nodes = check_nodes(resources, LocalSubstrate())
         if not nodes:
@@ -293,29 +309,67 @@ class Commands:
         width = None if sys.stdout.isatty() else _PIPE_WIDTH
         console = Console(file=unescaped(sys.stdout), width=width)
         console.print(status_table(nodes))
-        states = [node.status for node in nodes]
-        endpoints = check_endpoints(resources, LoadBalancers())
-        states += [endpoint.status for endpoint in endpoints]
-        for line in endpoint_lines(self._workspace.stack, endpoints):
-            console.print(line, highlight=False, markup=False)
-        monitoring = check_monitoring(resources, MonitoringServices())
-        if monitoring is not None:
-            states.append(monitoring.status)
-            urls = " ".join(filter(None, (monitoring.prometheus, monitoring.grafana)))
-            urls += f" via {monitoring.tunnel}" if monitoring.tunnel else ""
-            console.print(f"\nmonitoring {urls} {monitoring.status.value}", highlight=False)
-        if (canary := check_canary(resources)) is not None:
-            states.append(canary)
-            console.print(f"\ncanary {canary.value}", highlight=False)
+        states = [(f"node {node.node} of {node.region}", node.status) for node in nodes]
+        states += self._show_services(console, resources)
+        problems = [name for name, state in states if state is not NodeStatus.RUNNING]
         if certificates_due(resources):
             up = command("up", self._workspace.stack)
             console.print(f"\ncertificates must be renewed within six months: run `{up}`")
         deployment = read_outputs(self._engine.outputs())
         if deployment.replicates:
+            reports = query_regions(deployment.regions)
             console.print()
-            console.print(replication_table(query_regions(deployment.regions)))
+            console.print(replication_table(reports))
+            problems += ["replication"] if replication_problems(reports) else []
+        if findings := measure_stack(deployment, resources):
+            console.print()
+            console.print(findings_table(findings))
+            problems += [one.subject for one in findings if one.verdict.needs_attention]
         self._report_pending_upgrades(deployment)
-        return 0 if all(state is NodeStatus.RUNNING for state in states) else _EXIT_FAILED
+        if problems:
+            _print(f"\nneeds attention: {', '.join(problems)}")
+        return _EXIT_FAILED if problems else 0
+
+    def _show_services(
+        self, console: Console, resources: list[dict[str, Any]]
+    ) -> list[tuple[str, NodeStatus]]:
+        endpoints = check_endpoints(resources, LoadBalancers())
+        states = [(f"endpoint {endpoint.url}", endpoint.status) for endpoint in endpoints]
+        for line in endpoint_lines(self._workspace.stack, endpoints):
+            console.print(line, highlight=False, markup=False)
+        monitoring = check_monitoring(resources, MonitoringServices())
+        if monitoring is not None:
+            states.append(("monitoring", monitoring.status))
+            urls = " ".join(filter(None, (monitoring.prometheus, monitoring.grafana)))
+            urls += f" via {monitoring.tunnel}" if monitoring.tunnel else ""
+            console.print(f"\nmonitoring {urls} {monitoring.status.value}", highlight=False)
+        if (canary := check_canary(resources)) is not None:
+            states.append(("canary", canary))
+            console.print(f"\ncanary {canary.value}", highlight=False)
+        return states
+
+    def compare(self, bucket_name: str | None) -> int:
+        """List the objects that differ between buckets and their copies. Returns 1 if any do."""
+        regions = read_outputs(self._engine.outputs()).regions
+        pairs = copied_pairs(self._engine.resources())
+        selected = [pair for pair in pairs if bucket_name in (None, pair[0])]
+        if not selected:
+            known = ", ".join(dict.fromkeys(pair[0] for pair in pairs)) or "(none)"
+            raise StackError(
+                f"there is nothing to compare. Buckets with `copies`: {known}. To compare regions "
+                "with `replicate`, run `rucket geo verify`."
+            )
+        total = 0
+        for bucket, *names in selected:
+            first, second = (connection_to(find_region(regions, name)) for name in names)
+            with closing(s3_client(first)) as one, closing(s3_client(second)) as other:
+                count = 0
+                for key, text in differences(bucket, dict(zip(names, (one, other), strict=True))):
+                    count += 1
+                    _print(f"{text}: {json.dumps(f's3://{bucket}/{key}', ensure_ascii=False)}")
+            _print(f"objects of {bucket} that differ between {' and '.join(names)}: {count}")
+            total += count
+        return _EXIT_FAILED if total else 0
 
     def outputs(self, *, show_secrets: bool) -> int:
         """Print the outputs as one JSON object."""
@@ -363,16 +417,7 @@ def main(arguments: list[str] | None = None) -> int:
         commands = Commands(
             open_workspace(options.stack), is_confirmed=vars(options).get("yes", False)
         )
-        if options.command == "outputs":
-            return commands.outputs(show_secrets=options.show_secrets)
-        if options.command == "credentials":
-            return commands.credentials(options.region, options.user)
-        if options.command == "secrets":
-            return commands.secrets(options.output.expanduser())
-        if options.command == "backup":
-            return commands.backup(options.region)
-        run = getattr(commands, options.command)
-        return int(run(_pin_request(options)) if options.command == "pin" else run())
+        return _run(commands, options)
     except PausedForRestore as pause:
         print(f"paused: {pause}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED  # A script must not continue as if the stack were up.
@@ -382,6 +427,21 @@ def main(arguments: list[str] | None = None) -> int:
     except KeyboardInterrupt:
         print("interrupted. Run the command again to continue.", file=sys.stderr)  # noqa: T201 -- likewise
         return _EXIT_INTERRUPTED
+
+
+def _run(commands: Commands, options: argparse.Namespace) -> int:
+    if options.command == "outputs":
+        return commands.outputs(show_secrets=options.show_secrets)
+    if options.command == "credentials":
+        return commands.credentials(options.region, options.user)
+    if options.command == "secrets":
+        return commands.secrets(options.output.expanduser())
+    if options.command == "backup":
+        return commands.backup(options.region)
+    if options.command == "compare":
+        return commands.compare(options.bucket)
+    run = getattr(commands, options.command)
+    return int(run(_pin_request(options)) if options.command == "pin" else run())
 
 
 def _pin_request(options: argparse.Namespace) -> PinRequest:
@@ -403,7 +463,8 @@ def _parser() -> argparse.ArgumentParser:
         "reboot": "reboot the hosts one at a time, for example for a new kernel",
         "rollback": "roll hosts and pods back to the previous release",
         "down": "destroy the stack. The stack file determines whether data is kept",
-        "status": "show the current state of the nodes",
+        "status": "show the state of the nodes, replication, backups, copies and the canary",
+        "compare": "list the objects that differ between buckets and their copies",
         "outputs": "print endpoints and credentials as JSON",
         "env": "print the environment variables for running plain pulumi in the project",
         "credentials": "print the environment variables for S3 clients",
@@ -443,6 +504,8 @@ def _parser() -> argparse.ArgumentParser:
             )
         if name == "backup":
             subparser.add_argument("--region", help="default: all regions that have `backup`")
+        if name == "compare":
+            subparser.add_argument("--bucket", help="default: all buckets that have `copies`")
         if name == "pin":
             _add_pin_arguments(subparser)
         if name == "credentials":

@@ -60,7 +60,7 @@ def collect_secrets(
     nodes = {state["region"]: state for kind, state in states if kind in _NODE_TYPES}
     regions = {}
     for region in deployment.regions:
-        settings = _restore_settings(nodes.get(region.name, {}))
+        settings = restore_settings(nodes.get(region.name, {}))
         if region.name in keys:
             generated = master_key_settings(keys[region.name])
             settings[ENCRYPTION] = settings.get(ENCRYPTION, {}) | generated
@@ -75,7 +75,7 @@ def collect_secrets(
     return {"format_version": 1, "stack": stack, "regions": regions}
 
 
-def _restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """Select the settings that a restore needs from the state of a node or a Helm release."""
     values = node.get("values") or {}
     sections = node.get("sections") or values.get("settings") or {}

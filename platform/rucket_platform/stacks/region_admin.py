@@ -63,6 +63,12 @@ class PodAdmin:
         with _as_unreachable():
             return self._pods.request(self._pod, (*_JOB, "list", "-f", "json", *SETTINGS))
 
+    def bucket_replication(self, bucket: str) -> dict[str, Any]:
+        """Return the progress of a bucket's replication `targets`."""
+        status = ("rucket", "admin", "replication", "status", bucket)
+        with _as_unreachable():
+            return self._pods.request(self._pod, (*status, "-f", "json", *SETTINGS))
+
     def start_job(self, name: str) -> None:
         """Run a background job without waiting for its schedule."""
         with _as_unreachable():
@@ -82,14 +88,17 @@ def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient 
     """Return an admin client for the region, using `endpoint` or else a ready node."""
     if region.pods is not None:
         return PodAdmin(region.pods)
-    return AdminClient(
-        Connection(
-            endpoint or first_ready_endpoint(region.endpoints),
-            region.s3_region,
-            region.access_key_id,
-            region.secret_access_key,
-            authority=region.authority,
-        )
+    return AdminClient(connection_to(region, endpoint))
+
+
+def connection_to(region: RegionOutputs, endpoint: str | None = None) -> Connection:
+    """Return a connection with the root key, using `endpoint` or else a ready node."""
+    return Connection(
+        endpoint or first_ready_endpoint(region.endpoints),
+        region.s3_region,
+        region.access_key_id,
+        region.secret_access_key,
+        authority=region.authority,
     )
 
 

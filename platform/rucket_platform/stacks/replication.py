@@ -11,6 +11,7 @@ from rich.table import Table
 from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.invocation import command, program
+from rucket_platform.stacks.health.finding import format_age
 from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.status import format_size
 from rucket_platform.terminal_text import one_line
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import RegionOutputs
 
 _COLOURS = {"following": "green", "filling": "yellow", "waiting": "yellow", "starting": "yellow"}
+_LAG_S_MAX = 300  # As in the alert RucketRegionBehind.
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,28 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
                     escape(one_line(peer.reason)),
                 )
     return table
+
+
+def replication_problems(reports: tuple[RegionReport, ...]) -> list[str]:
+    """Describe each region that does not replicate, and each link that is broken or far behind."""
+    names = {report.status.region: report.name for report in reports if report.status is not None}
+    problems = []
+    for report in reports:
+        status = report.status
+        if status is None:
+            problems.append(f"region {report.name} does not respond")
+        elif not status.is_joined:
+            problems.append(f"region {report.name} has not joined")
+        elif status.catch_up is not None:
+            problems.append(f"region {report.name} is catching up")
+        else:
+            for peer in status.peers:
+                link = f"replication from {report.name} to {names.get(peer.name, peer.name)}"
+                if peer.state not in _COLOURS:
+                    problems.append(f"{link} is in the state {peer.state}")
+                elif peer.lag_s > _LAG_S_MAX:
+                    problems.append(f"{link} is {format_age(peer.lag_s)} behind")
+    return problems
 
 
 def join_hints(reports: tuple[RegionReport, ...], stack: str) -> list[str]:

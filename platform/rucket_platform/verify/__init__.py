@@ -7,6 +7,7 @@ runner        runs checks concurrently, until a deadline or until the store is u
 requirements  which checks the user selects, requires or accepts
 scratch       creates temporary buckets, prefixes and accounts, and removes them
 existing_bucket    confines a run to one prefix of the user's bucket
-s3_checks, race_checks, client_checks, node_checks, replication_checks, kit_checks    the checks
+s3_checks, race_checks, client_checks, node_checks, replication_checks, health_checks, kit_checks
+              the checks
 results, report    their outcomes, and the HTML, JSON and JUnit files
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +20,7 @@ from rucket_platform.verify.results import Area, Check, CheckEnded, Evidence, St
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket_platform.verify.declared_buckets import DeclaredBucket
+    from rucket_platform.stacks.declared_buckets import DeclaredBucket
     from rucket_platform.verify.runner import Runner
     from rucket_platform.verify.scratch import Scratch
     from rucket_platform.verify.subject import Region, Subject
@@ -92,7 +93,7 @@ class DeclaredChecks:
         started_ms = client.head_object(**marker)["LastModified"].timestamp() * 1000
 
         def judge() -> Evidence:
-            targets = admin.document(f"/_admin/v1/replication/{bucket}")["targets"]
+            targets = admin.bucket_replication(bucket)["targets"]
             require(bool(targets), f"Bucket {bucket} has no replication rules.")
             for target in targets:
                 title = f"Target {target['target'] or 'local'}"
@@ -101,8 +102,13 @@ class DeclaredChecks:
                     text = f"{title} has rejected versions of bucket {bucket}: {reason}. {advice}"
                     return Evidence(text, Status.FAILED)
                 if target["is_comparing"] or target["done_until_ms"] < started_ms:
-                    raise CheckEnded(f"{title} lacks earlier versions of {bucket}. {advice}")
-            return Evidence("All earlier versions have been sent, and none was rejected.")
+                    raise CheckEnded(
+                        f"{title} lacks earlier versions of {bucket}.{_progress(target)} {advice}"
+                    )
+            return Evidence(
+                "All earlier versions have been sent, and none was rejected.",
+                brief=f"No backlog in {bucket}",
+            )
 
         return self.runner.retry(judge, self.timeout_s)
 
@@ -160,3 +166,10 @@ class DeclaredChecks:
             if region.name == bucket.region and {rule["ID"] for rule in rules} - own_rules:
                 return "it also replicates to other buckets"
         return None
+
+
+def _progress(target: dict[str, Any]) -> str:
+    if target["is_comparing"] or not target["done_until_ms"]:
+        return ""
+    until = datetime.fromtimestamp(target["done_until_ms"] / 1000, UTC)
+    return f" It has the versions that were written before {until:%Y-%m-%d %H:%M:%S} UTC."

@@ -15,6 +15,7 @@ from rucket_platform.verify import node_checks
 from rucket_platform.verify.certificate_checks import check_certificate
 from rucket_platform.verify.client_checks import check_retries, check_sdk_checksums
 from rucket_platform.verify.declared_checks import DeclaredChecks
+from rucket_platform.verify.health_checks import health_checks
 from rucket_platform.verify.kit_checks import Suite, check_conformance, check_load
 from rucket_platform.verify.replication_checks import Direction
 from rucket_platform.verify.requirements import Requirements
@@ -252,3 +253,4 @@ class Verification:
             yield check(f"Backlog for {destination.name}", direction.check_backlog)
             yield check(f"Delivery to {destination.name}", direction.check_delivery)
         yield from DeclaredChecks(subject, scratch, runner, timeout_s).checks()
+        yield from health_checks(subject, runner, timeout_s)

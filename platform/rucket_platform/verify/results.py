@@ -24,6 +24,8 @@ class Area(StrEnum):
     REDUNDANCY = "Redundancy"
     DECLARATIONS = "Declared settings"
     REPLICATION = "Replication"
+    BACKUPS = "Backups"
+    CANARY = "Canary"
     BEHAVIOR = "S3 behavior"
     CONDITIONS = "Conditional writes"
     PROTECTION = "Protections"

@@ -14,12 +14,12 @@ from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.regions.replication import ReplicationKind
 from rucket_platform.provider.services.endpoint import EndpointKind
 from rucket_platform.stacks.automation import Engine
+from rucket_platform.stacks.declared_buckets import DeclaredBucket, declared_buckets
 from rucket_platform.stacks.outputs import read_outputs
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.workspace import open_workspace
 from rucket_platform.targets.stack import target_of
 from rucket_platform.tools.install import installed_tools
-from rucket_platform.verify.declared_buckets import DeclaredBucket, declared_buckets
 from rucket_platform.verify.results import CheckEnded, Status
 
 if TYPE_CHECKING:
@@ -61,13 +61,18 @@ class Region:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """A stack or an endpoint."""
+    """A stack or an endpoint.
+
+    Attributes:
+        resources: The resources in the stack's state, which contain secrets.
+    """
 
     name: str
     regions: tuple[Region, ...]
     replicates: bool = False
     load_balancers: tuple[Connection, ...] = ()
     buckets: tuple[DeclaredBucket, ...] = ()
+    resources: Sequence[Mapping[str, Any]] = field(default=(), repr=False, compare=False)
 
     @property
     def is_stack(self) -> bool:
@@ -145,5 +150,10 @@ def stack_subject(
         or any("regions" in plaintext(one.get("sections", {}).get("geo", {})) for one in servers)
     )
     return Subject(
-        name, tuple(regions), replicates, tuple(balancers.values()), declared_buckets(resources)
+        name,
+        tuple(regions),
+        replicates,
+        tuple(balancers.values()),
+        declared_buckets(resources),
+        resources,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from enum import StrEnum
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
@@ -27,6 +28,12 @@ class Metrics:
             "rucket_canary_checks_total",
             "Checks by result.",
             ("region", "check", "result"),
+            registry=registry,
+        )
+        self.failing = Gauge(
+            "rucket_canary_failing_seconds",
+            "Time since a check began to fail, or 0 if it has passed since its last failure.",
+            ("region", "check"),
             registry=registry,
         )
         self.duration = Histogram(
@@ -80,10 +87,20 @@ class Tally:
         self._title = title
         self._counters = {result: counter.labels(*labels, result) for result in Result}
         self._last: Result | None = None
+        self._failing_since_s: float | None = None
+
+    def failing_s(self) -> float:
+        """Return the time since the first failure that no pass has followed, or 0."""
+        since_s = self._failing_since_s
+        return 0.0 if since_s is None else time.monotonic() - since_s
 
     def add(self, result: Result, reason: object = None) -> None:
         """Count one result."""
         self._counters[result].inc()
+        if result is Result.PASSED:
+            self._failing_since_s = None
+        elif result is Result.FAILED and self._failing_since_s is None:
+            self._failing_since_s = time.monotonic()
         if result is not self._last:
             details = f" ({reason})" if reason else ""
             _logger.info("%s: %s%s", self._title, result.replace("_", " "), details)

@@ -47,6 +47,8 @@ class RegionProbe:
         self._tallies = {
             check: Tally(f"{check} in {region}", metrics.checks, region, check) for check in _CHECKS
         }
+        for check, tally in self._tallies.items():
+            metrics.failing.labels(region, check).set_function(tally.failing_s)
         self._started_s = time.monotonic()
         self._checked_s = {entry.name: self._started_s for entry in self._entries()}
         # For each object that is read in every round, the number of its suspicious failures.

@@ -42,6 +42,7 @@ ROUTES = (
     Route(messages.START_SERVICES, services.start),
     Route(messages.OBSERVE_SERVICES, services.observe),
     Route(messages.READ_ROUTING, services.routing),
+    Route(messages.READ_METRICS, server.read_metrics),
     Route(messages.PIN_REGION, services.routing),
     Route(messages.REMOVE_SERVICES, services.remove),
 )

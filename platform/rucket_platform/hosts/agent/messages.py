@@ -372,6 +372,19 @@ class RoutingResponse(TypedDict):
     routing: dict[str, Any] | None
 
 
+class MetricsRequest(TypedDict):
+    """A request for the metrics of a service that listens on a private address of the host."""
+
+    url: str
+    timeout_s: float
+
+
+class MetricsResponse(TypedDict):
+    """Metrics in the text format of Prometheus."""
+
+    text: str
+
+
 ServiceStates = dict[str, str]
 """The state of each service by name: `running`, `not ready` or `dead`."""
 
@@ -403,5 +416,6 @@ OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
     "observe_services", is_read_only=True
 )
 READ_ROUTING = Operation[RoutingRequest, RoutingResponse]("read_routing", is_read_only=True)
+READ_METRICS = Operation[MetricsRequest, MetricsResponse]("read_metrics", is_read_only=True)
 PIN_REGION = Operation[RoutingRequest, RoutingResponse]("pin_region")
 REMOVE_SERVICES = Operation[RemoveServicesRequest, Empty]("remove_services")

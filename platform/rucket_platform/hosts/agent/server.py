@@ -10,7 +10,13 @@ import urllib.request
 from typing import Any
 
 from rucket_platform.hosts.agent import layout, system
-from rucket_platform.hosts.agent.messages import ProxyRequest, ProxyResponse, Refused
+from rucket_platform.hosts.agent.messages import (
+    MetricsRequest,
+    MetricsResponse,
+    ProxyRequest,
+    ProxyResponse,
+    Refused,
+)
 from rucket_platform.hosts.agent.ownership import require_owner
 
 READY_PATH = "/minio/health/ready?scope=node"
@@ -35,6 +41,15 @@ def proxy_request(request: ProxyRequest) -> ProxyResponse:
             return {"status": response.status, "body": response.read().decode("utf-8", "replace")}
     except urllib.error.HTTPError as error:
         return {"status": error.code, "body": error.read().decode("utf-8", "replace")}
+
+
+def read_metrics(request: MetricsRequest) -> MetricsResponse:
+    """Fetch the metrics of the server or of the canary."""
+    try:
+        with _opener().open(request["url"], timeout=request["timeout_s"]) as response:
+            return {"text": response.read().decode("utf-8", "replace")}
+    except OSError as error:
+        raise Refused(f"cannot read {request['url']}: {error}") from error
 
 
 def read_settings() -> dict[str, Any]:

@@ -3,7 +3,12 @@
 import pytest
 
 from rucket_platform.errors import StackError
-from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
+from rucket_platform.stacks.example_commands import (
+    deployment_lines,
+    example_lines,
+    exports_for,
+    region_lines,
+)
 from rucket_platform.stacks.outputs import as_json, read_outputs
 from rucket_platform.targets.stack import target_of
 from tests.unit.platform.stacks.sample_outputs import ENDPOINTS, OUTPUTS
@@ -51,7 +56,26 @@ def test_people_see_every_node() -> None:
 
     assert title == f"home: {ENDPOINTS[0]}   metrics http://127.0.0.1:9051/metrics"
     assert [line.split()[0] for line in others[:2]] == ENDPOINTS[1:]
-    assert f"aws --endpoint-url {ENDPOINTS[0]} s3 mb s3://hello-home" in others[3]
+    assert len(others) == 2
+
+
+def test_the_examples_use_one_region_that_stores_no_backups():
+    vault = {**OUTPUTS, "users": {"rucket-backup-eu": {"access_keys": []}}}
+    deployment = read_outputs({"regions": {"vault": vault, "eu": OUTPUTS, "us": OUTPUTS}})
+
+    text = "\n".join(example_lines(deployment, "prod"))
+
+    assert f"aws --endpoint-url {ENDPOINTS[0]} s3 mb s3://hello-eu" in text
+    assert "vault" not in text
+    assert "hello-us" not in text
+
+
+def test_up_does_not_claim_that_regions_with_a_broken_link_replicate():
+    deployment = read_outputs({"replicates": True, "regions": {"eu": OUTPUTS, "us": OUTPUTS}})
+
+    lines = deployment_lines(deployment, ["region us does not respond"])
+
+    assert lines == ["warning: region us does not respond"]
 
 
 def test_a_shell_may_use_any_node() -> None:

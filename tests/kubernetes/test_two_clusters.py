@@ -216,7 +216,7 @@ def test_regions_replicate_through_load_balancers_with_dns_names(
         shell.type("make up")
         assert len(list(provided)) == len(clusters)
 
-    assert "following" not in shell.type("make status").out
+    assert "following" not in shell.type("make status", expect=2).out
     shell.examples["rucket-eu"] = _NAMESPACE
     found = shell.type(
         "kubectl -n rucket-eu get service eu-region "

@@ -29,6 +29,10 @@ def canary_finding(metrics: Metrics, region: str) -> Finding:
     if unchecked_s > _UNCHECKED_S_MAX:
         text = f"Some objects have not been checked for {format_age(unchecked_s)}. {_ADVICE}"
         return Finding(subject, Verdict.UNKNOWN, text)
+    failing = metrics.select("rucket_canary_failing_seconds", region=region)
+    if checks := [sample.labels["check"] for sample in failing if sample.value]:
+        text = f"These checks have just begun to fail: {', '.join(checks)}."
+        return Finding(subject, Verdict.PENDING, text)
     passed = {"region": region, "check": "integrity", "result": "passed"}
     if not metrics.largest("rucket_canary_checks_total", **passed):
         return Finding(subject, Verdict.PENDING, "The first checks have not finished.")
@@ -36,7 +40,7 @@ def canary_finding(metrics: Metrics, region: str) -> Finding:
     findings = metrics.select("rucket_canary_findings_total", region=region)
     if count := sum(sample.value for sample in findings):
         text += f" Earlier findings that have recovered or were acknowledged: {count:.0f}."
-    if not metrics.select("rucket_canary_failing_seconds"):
+    if not failing:
         text += " The canary's release does not report whether its requests are failing."
     return Finding(subject, Verdict.OK, text)
 

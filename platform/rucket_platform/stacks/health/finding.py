@@ -11,7 +11,7 @@ class Verdict(StrEnum):
 
     OK = "ok"
     PENDING = "pending"
-    """There is no result yet, and none is due."""
+    """It is too early for a verdict."""
     UNKNOWN = "unknown"
     """The value could not be measured."""
     PROBLEM = "problem"

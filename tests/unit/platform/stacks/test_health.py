@@ -55,6 +55,7 @@ def admin(job="", state="waiting", part="", **target):
             Verdict.PROBLEM,
             "missing in us for 64 s",
         ),
+        (CHECKED.replace('"read"} 0', '"read"} 5'), Verdict.PENDING, "begun to fail: read"),
         (CHECKED.replace("} 20", "} 600"), Verdict.UNKNOWN, "not been checked for 10 min"),
         (CHECKED.replace("} 3", "} 0"), Verdict.PENDING, "have not finished"),
         ("", Verdict.UNKNOWN, "no results"),

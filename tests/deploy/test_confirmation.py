@@ -25,7 +25,7 @@ pulumi.export("ports", [one["outputs"]["port"] for one in found if one["type"].e
 
 def up_on_terminal(project, answer):
     controller, terminal = os.openpty()
-    with open(controller, "r+b", buffering=0) as screen:
+    with os.fdopen(controller, "r+b", buffering=0) as screen:
         process = subprocess.Popen(
             project.command("up"),
             cwd=project.directory,

@@ -3,13 +3,14 @@
 import io
 import re
 import shutil
+import sys
 from functools import partial
 
 import httpx
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.deploy.project import LOOPBACK, region, s3_client
+from tests.deploy.project import LOOPBACK, STACK, region, s3_client
 from tests.support.polling import wait_until
 from tests.support.server import free_ports
 
@@ -38,9 +39,17 @@ def test_status_fails_for_damage_and_for_a_stalled_copy(project):
     project.run("backup")
 
     healthy = project.run("status").out
-    print(healthy)
     assert re.search(r"backup of eu +ok +The newest backup is \d+ ", healthy)
     assert re.search(r"copy of photos from eu to us +ok +There is no backlog", healthy)
+
+    only = "--only Backups --only Canary --only 'Backlog of photos'"
+    verify = (
+        f"{sys.executable} -m rucket_platform.ctl verify --stack {STACK} {only} --report report"
+    )
+    project.terminal().type(verify, timeout_s=300)
+    page = (project.directory / "report/index.html").read_text()
+    for text in ("The newest backup is", "No object is damaged", "No backlog in photos"):
+        assert text in page
 
     us.delete_object(Bucket="photos", Key="revived")
     assert project.run("compare", expect=1).out.splitlines() == [
@@ -57,7 +66,6 @@ def test_status_fails_for_damage_and_for_a_stalled_copy(project):
     wait_until(lambda: damage.search(httpx.get(url, trust_env=False).text), "damage", timeout_s=180)
 
     broken = project.run("status", expect=1).out
-    print(broken)
     assert re.search(r"canary in eu +problem +Damaged objects: 1 ", broken)
     assert re.search(r"copy of photos from eu to us +problem +The oldest unsent change", broken)
     assert re.search("needs attention: .*canary in eu.*copy of photos from eu to us", broken)

@@ -14,7 +14,6 @@ from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.stacks.display import EngineDisplay
 from rucket_platform.tools.progress import Progress
 
-
 DEPLOYMENT = "rucket:platform:Deployment$rucket:platform:Region$"
 MACHINE = "aws:ec2/instance:Instance"
 

@@ -85,6 +85,7 @@ def _with_option(text: str) -> str:
     """Insert the option as text, which preserves the file's comments and layout."""
     newline = "\r\n" if "\r\n" in text else "\n"
     root = yaml.compose(text)
+    assert root is not None
     runtime = next(value for key, value in root.value if key.value == "runtime")
     if isinstance(runtime, yaml.ScalarNode):
         before, after = text[: runtime.start_mark.index], text[runtime.end_mark.index :]

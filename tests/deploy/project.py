@@ -257,6 +257,15 @@ def region_of_three(name: str, **more: Any) -> dict[str, Any]:
     return region(name, nodes=nodes, **more)
 
 
+def released_code(directory, commit):
+    """Return the environment in which the platform and the server are those of the release."""
+    directory.mkdir()
+    archive = directory / "release.tar"
+    subprocess.run(["git", "-C", REPOSITORY, "archive", "-o", archive, commit], check=True)
+    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
+    return {"PYTHONPATH": f"{directory}:{directory / 'platform'}"}
+
+
 def _stack_files(_directory: str, names: list[str]) -> list[str]:
     return [
         name for name in names if name.startswith(("Pulumi.", "__py")) and name != "Pulumi.yaml"

@@ -38,8 +38,8 @@ def test_buckets_and_users_follow_the_stack_file(project: Project) -> None:
 
     assert own_buckets == []
     assert "bucket photos is not empty" in refused.err
-    assert "bucket home-photos removed" in removed.err
-    assert "user home-alice removed" in removed.err
+    assert "- erase bucket photos in region home (1 versions, 5 bytes)" in removed.err
+    assert "- delete user alice in region home (access key " in removed.err
     assert root.list_buckets()["Buckets"] == []
     assert _admin(outputs).find_user("alice") is None
 
@@ -93,7 +93,7 @@ def test_what_exists_can_be_imported(project: Project) -> None:
     declared = project.run("up")
 
     for resource in ("bucket eu-photos", "user eu-bob"):
-        for effect in ("created", "replaced", "removed"):
+        for effect in ("added", "replaced", "removed"):
             assert f"{resource} {effect}" not in declared.err
     assert _urn(project, "rucket:platform:Bucket", "eu-photos")
     assert _urn(project, "rucket:platform:User", "eu-bob")

@@ -1,5 +1,7 @@
 """Moving the declarations of buckets and identities between replicating regions."""
 
+import re
+
 import pytest
 from botocore.exceptions import ClientError
 
@@ -67,12 +69,12 @@ def test_moved_contents_are_kept_until_their_last_declaration_is_removed(project
     stack.assert_intact(declared_in="us")
     assert "bucket eu-photos would be removed from the stack\n" in preview.err
     assert "access keys of eu-alice removed from the stack\n" in up.err
-    assert " removed\n" not in preview.err + up.err
+    assert not re.search(r"- (delete|erase|remove) ", preview.err + up.err)
     assert "is up to date" in project.run("preview").out
 
     up = stack.run("up", eu={}, us={})
 
-    assert "removed from the stack" not in up.err
+    assert "- erase bucket photos in region us (1 versions, 5 bytes)" in up.err
     assert stack.client("us").list_buckets()["Buckets"] == []
     for user in stack.users:
         with pytest.raises(ClientError, match="InvalidAccessKeyId"):
@@ -98,14 +100,15 @@ def test_users_keep_their_keys_when_they_move_out_of_a_removed_region(project):
     stack.assert_intact(declared_in="us")
 
 
-def test_the_deletion_of_an_adopted_users_unsaved_key_is_reported(project):
+def test_an_adopted_users_unsaved_key_is_kept_and_reported(project):
     stack = Stack(project)
     (key,) = stack.users["App"]
     (project.node_directory("us", "us-1") / "access-keys.json").unlink()
 
     up = stack.run("up", us=_CONTENTS)
 
-    assert f"Deleted access key {key['access_key_id']} of IAM user App" in up.err
+    assert f"the stack does not manage: {key['access_key_id']}." in up.err
+    stack.client("us", "App").list_buckets()
 
 
 def test_a_dead_region_is_given_up_while_another_region_declares_the_contents(project):

@@ -2,14 +2,13 @@
 
 import json
 import shutil
-import subprocess
 
 import pytest
 from botocore.exceptions import ClientError
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from tests.deploy.project import REPOSITORY, STACK, region, s3_client
+from tests.deploy.project import STACK, region, released_code, s3_client
 from tests.support.server import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -24,15 +23,6 @@ parent_type = {parent_type!r}
 parent = parent_type and pulumi.ComponentResource(parent_type, "storage")
 deploy(Stack(**{stack!r}), opts=pulumi.ResourceOptions(parent=parent))
 """
-
-
-def released_code(directory):
-    """Return the environment in which the platform and the server are those of the release."""
-    directory.mkdir()
-    archive = directory / "release.tar"
-    subprocess.run(["git", "-C", REPOSITORY, "archive", "-o", archive, RELEASED], check=True)
-    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
-    return {"PYTHONPATH": f"{directory}:{directory / 'platform'}"}
 
 
 def admin(outputs):
@@ -51,7 +41,7 @@ def test_a_released_stack_of_two_regions_keeps_its_nodes_and_keys(project, tmp_p
     us = region("us", users=[USERS[0]])
     eu["nodes"][0]["geo_port"], us["nodes"][0]["geo_port"] = free_ports(2)
     project.declare({"replicate": True, "regions": [eu, us]})
-    project.run("up", extra=released_code(tmp_path / "released"))
+    project.run("up", extra=released_code(tmp_path / "released", RELEASED))
     before, old_pid = project.regions(), project.pid("eu", "eu-1")
     s3_client(before["eu"]).put_object(Bucket="photos", Key="a", Body=b"1")
     node_ids = [admin(outputs).info().node_id for outputs in before.values()]
@@ -126,7 +116,10 @@ def test_a_stack_that_a_release_blocked_after_a_refactoring_recovers(
     project, tmp_path, parent_type
 ):
     eu = region("eu", buckets=[{"name": "photos", "force_destroy": True}])
-    stack, released = {"data": "delete", "regions": [eu]}, released_code(tmp_path / "released")
+    stack, released = (
+        {"data": "delete", "regions": [eu]},
+        released_code(tmp_path / "released", RELEASED),
+    )
     (project.infra / f"Pulumi.{STACK}.yaml").write_text("config: {}\n")
 
     def deploy(parent, **options):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from typing import Any
@@ -107,7 +108,7 @@ def test_an_operator_moves_the_clients_of_the_endpoint(project: Project) -> None
 
 
 @pytest.mark.slow
-def test_only_a_key_that_stops_working_is_reported_as_removed(project):
+def test_the_lines_of_a_refusal_keep_what_a_removed_region_declared(project):
     shared = {"name": "shared"}
     eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}, shared])
     us = _replicating("us", users=[{"name": "bob"}, shared])
@@ -120,14 +121,16 @@ def test_only_a_key_that_stops_working_is_reported_as_removed(project):
     )
     bob.list_buckets()
 
-    project.declare({"replicate": True, "regions": [{**us, "users": []}]})
-    preview, up = project.run("preview"), project.run("up")
+    project.declare({"replicate": True, "regions": [{**us, "users": [shared]}]})
+    refusal = project.run("up", expect=1).err
+    bob.list_buckets()
+    kept = {"buckets": [], "users": []}
+    for field, line in re.findall(r"^ +(buckets|users):\n +- (.*)$", refusal, re.MULTILINE):
+        kept[field].append(json.loads(line))
+    project.declare({"replicate": True, "regions": [{**us, **kept}]})
+    preview, _ = project.run("preview"), project.run("up")
 
-    assert "bucket eu-photos would be removed from the stack\n" in preview.err
-    assert "access keys of us-bob would be removed\n" in preview.err
-    assert "access keys of eu-alice removed from the stack\n" in up.err
-    assert "access keys of us-shared removed\n" in up.err
-    assert "access keys of us-bob removed\n" in up.err
+    assert re.findall(r"- delete user (\w+) in region us", preview.err) == ["bob", "shared"]
     s3_client(outputs["us"]).head_bucket(Bucket="photos")
     alice.list_buckets()
     for revoked in (bob, both):

@@ -141,6 +141,8 @@ class EngineDisplay:
                 verb = verb.replace("removed", "removed from the stack")
             elif action := _destructive_action(step):
                 self.changes.destructive.append(f"{action} {_title(step)}")
+        elif step.op is OpType.CREATE and _is_planned(step):
+            verb = "added to the stack"  # The server may have had it before.
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
         self._log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
 
@@ -197,7 +199,11 @@ def _is_shown(step: StepEventMetadata) -> bool:
 def _is_forgotten(step: StepEventMetadata) -> bool:
     """Whether a deletion only affects the state. A deployment's plan removes its contents."""
     is_retained = step.old is not None and bool(step.old.retain_on_delete)
-    return is_retained or (step.type in _CONTENT_KINDS and f"{DEPLOYMENT_TYPE}$" in step.urn)
+    return is_retained or _is_planned(step)
+
+
+def _is_planned(step: StepEventMetadata) -> bool:
+    return step.type in _CONTENT_KINDS and f"{DEPLOYMENT_TYPE}$" in step.urn
 
 
 def _destructive_action(step: StepEventMetadata) -> str | None:

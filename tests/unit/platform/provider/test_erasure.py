@@ -121,29 +121,6 @@ def test_a_release_is_uninstalled_if_it_erases_no_more_than_the_state_permits(
     assert (helm / "arguments").read_text().startswith("uninstall eu")
 
 
-@pytest.mark.parametrize("is_forced", [True, False])
-def test_a_declared_bucket_is_emptied_only_with_force_destroy(permitted, is_forced):
-    topology = {"regions": [{"buckets": [{"name": "photos", "force_destroy": is_forced}]}]}
-
-    assert permitted("Bucket", topology)["force_destroy"] is is_forced
-
-
-@pytest.mark.parametrize(("region", "is_forced"), [("eu", False), ("us", True)])
-def test_force_destroy_in_one_region_does_not_empty_a_namesake(tmp_path, region, is_forced):
-    regions = [
-        {"name": "eu", "buckets": [{"name": "photos"}]},
-        {"name": "us", "buckets": [{"name": "photos", "force_destroy": True}]},
-    ]
-    file = tmp_path / "Pulumi.prod.yaml"
-    file.write_text(json.dumps({"config": {"rucket:topology": {"regions": regions}}}))
-
-    state = permitted_state(
-        "rucket:platform:Bucket", STATES["Bucket"], read_consent(file), f"{region}-photos"
-    )
-
-    assert state["force_destroy"] is is_forced
-
-
 async def destroy_node(project, before, after):
     """Check a node with the stack file `before`, and destroy it with the file `after`."""
     file, substrate = project / "Pulumi.test.yaml", FakeSubstrate()

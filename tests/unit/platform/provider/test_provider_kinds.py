@@ -393,7 +393,7 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
     here += ("Deployment", "ChangeCheck", "RemovalGuard", "Identity", "KeyBackup", "UserKeys")
     here += ("IamGroup", "IamPolicy", "IamRole", "OidcProvider")
     here += ("BucketRouting", "CopyKey", "CopySecret", "Canary", "CanaryPod")
-    here += ("MasterKeys", "RestorePause", "CatchUp")
+    here += ("MasterKeys", "RestorePause", "CatchUp", "Intent", "Removals")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
     names = sorted(("AccessKey", "Bucket", "HelmRelease", "IamUser", "User", *here, *on_hosts))
     assert sorted(resources) == [f"rucket:platform:{name}" for name in names]

@@ -156,4 +156,5 @@ def test_only_the_internal_guards_are_hidden():
     hidden = {token for token in tokens if _preview_update(token)[0] == 0}
 
     internal = ("AccessKey", "CatchUp", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
+    internal += ("Intent", "Removals")
     assert hidden == {f"rucket:platform:{name}" for name in internal}

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from rucket_platform.errors import ResourceRefused, StackError
+from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.regions.credentials import CredentialsKind
 from rucket_platform.provider.regions.node import NodeKind
@@ -17,12 +17,8 @@ from rucket_platform.provider.removal import region_removal
 from rucket_platform.provider.removal.region_removal import decommission_region
 from rucket_platform.provider.removal.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import Effect
-from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
+from rucket_platform.stacks.outputs import RegionOutputs
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
-from rucket_platform.stacks.replication_shutdown import (
-    require_remaining_region,
-    unreplicated_regions,
-)
 from rucket_platform.substrates.certificate_files import Certificate, write_certificate
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
@@ -236,38 +232,6 @@ def test_regions_leave_before_replication_ends(monkeypatch: pytest.MonkeyPatch) 
         assert check_replication_shutdown(before, after) == {}
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "us")
     assert check_replication_shutdown({**both, **shared}, alone) == {}
-
-
-def test_a_region_stays_when_replication_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    """New ones have nothing of what all that were there have."""
-    regions = tuple(RegionOutputs(name, (), (), name, "root", "hush") for name in ("eu", "us"))
-    together, apart = (DeploymentOutputs(regions, replicates=each) for each in (True, False))
-
-    with pytest.raises(StackError, match=r"the data in eu, us, .*RUCKET_LOST_REGIONS='eu us' make"):
-        require_remaining_region(together, frozenset({"ap"}))
-    require_remaining_region(together, frozenset({"us", "ap"}))
-    require_remaining_region(apart, frozenset({"ap"}))
-    monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu us")
-    require_remaining_region(together, frozenset({"ap"}))
-
-
-@pytest.mark.parametrize(
-    ("topology", "names"),
-    [
-        ("{regions: [{name: eu}, {name: us, nodes: [{key: {secure: v1}}]}]}", {"eu", "us"}),
-        ("{replicate: true, regions: [{name: eu}]}", None),
-        ("{regions: eu}", None),
-        ("{regions: [", None),
-    ],
-)
-def test_regions_are_separate_unless_the_stack_file_has_them_replicate(
-    tmp_path: Path, topology: str, names: set[str] | None
-) -> None:
-    """A wrong file is left to the engine, which says what is wrong."""
-    file = tmp_path / "Pulumi.test.yaml"
-    file.write_text(f"config:\n  rucket:topology: {topology}\n")
-
-    assert unreplicated_regions(file) == names
 
 
 def test_status_tells_how_far_each_region_is() -> None:

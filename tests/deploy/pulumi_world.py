@@ -38,6 +38,9 @@ class PulumiWorld:
     def run(self, command, topology, variables, *, is_interrupted=False):
         assert not is_interrupted
         regions = [self._nodes[region["name"]] | region for region in topology["regions"]]
+        for region in regions if not topology["replicate"] else ():
+            if "nodes" in region:
+                region["nodes"] = [_without(node, "geo_port") for node in region["nodes"]]
         self._project.declare({**self._base, **topology, "regions": regions})
         settings = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
         text = self._terminal.type(f"{settings} make -s {command} 2>&1 || echo FAILED").out
@@ -132,6 +135,10 @@ class LocalWorld(PulumiWorld):
         for region in self._outputs:
             self._project.kill_node(region, f"{region}-1")
         shutil.rmtree(self._project.state / "pulumi")
+
+
+def _without(fields, name):
+    return {key: value for key, value in fields.items() if key != name}
 
 
 def _require_code(error, *codes):

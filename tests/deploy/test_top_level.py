@@ -53,7 +53,7 @@ def test_a_moved_declaration_changes_nothing_and_outlives_its_first_region(proje
     _write_and_wait_for_us(outputs)
 
     declare(eu, us)
-    project.pulumi("preview", "--expect-no-changes")
+    assert "is up to date" in project.run("preview").out
     declare(us)
     project.run("up", extra={"RUCKET_LOST_REGIONS": "eu"})
 

@@ -430,7 +430,7 @@ class Region(pulumi.ComponentResource):
             "other_endpoints": endpoints[1:],
             "s3_region": self._args.region.s3_region,
             "access_key_id": self._credentials.access_key_id,
-            "secret_access_key": self._credentials.secret_access_key,
+            "secret_access_key": pulumi.Output.secret(self._credentials.secret_access_key),
             **self._ca_outputs(),
         }
 

@@ -33,8 +33,9 @@ def declared_contents(topology: Topology) -> dict[str, dict[str, Any]]:
 
 
 def contents_digest(contents: Mapping[str, Any]) -> str:
-    """Return a value that changes with the declarations of a region."""
-    return hashlib.sha256(json.dumps(contents["entries"], sort_keys=True).encode()).hexdigest()
+    """Return a value that changes when a region declares another thing or number of keys."""
+    things = [(it["kind"], it["name"], it.get("key_count", 0)) for it in contents["entries"]]
+    return hashlib.sha256(json.dumps(sorted(things)).encode()).hexdigest()
 
 
 def create_removals(

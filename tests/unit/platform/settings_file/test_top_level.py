@@ -139,6 +139,9 @@ def test_moving_a_declaration_to_the_top_level_changes_no_resource():
     before = given("single", **stack(nested, region("us"), buckets=[], users=[]))
     after = given("single", **stack(region("eu", buckets=[other], **IAM), region("us"), **moved))
 
+    for resources in (before, after):  # The ledger records where each declaration is.
+        (check,) = (name for name in resources if name.startswith("ChangeCheck"))
+        del resources[check]["contents"]
     assert comparable(after) == comparable(before)
 
 

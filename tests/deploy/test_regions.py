@@ -68,7 +68,7 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
     separate = {key: value for key, value in ap["nodes"][0].items() if key != "geo_port"}
     project.declare({"data": "delete", "regions": [{**ap, "nodes": [separate]}]})
     assert "leave `replicate: true`" in project.pulumi("preview", expect=1).all
-    project.declare({**together, "regions": [ap]})
+    project.declare({**together, "regions": [ap], **declared})
     project.terminal().type("RUCKET_LOST_REGIONS=us make up")
     anywhere = s3_client({**outputs["us"], "endpoints": [f"http://{LOOPBACK}:{port}"]})
 
@@ -193,10 +193,10 @@ def test_up_returns_only_when_an_emptied_region_has_caught_up(project):
 
 @pytest.mark.slow
 def test_a_first_deployment_does_not_wait_for_the_link_between_its_regions(project):
-    (unused,) = free_ports(1)
     declared = [_replicating(name, buckets=[{"name": name * 2}]) for name in ("eu", "us")]
-    proxy = {"outbound": {"proxy_url": f"http://{LOOPBACK}:{unused}", "proxy_regions": True}}
-    project.declare({"replicate": True, "regions": declared, "settings": proxy})
+    for each in declared:  # Different keys keep the regions from reaching each other.
+        each["settings"]["geo"] = {"peer_keys": [each["name"] * 32]}
+    project.declare({"replicate": True, "regions": declared})
 
     project.run("up")
 

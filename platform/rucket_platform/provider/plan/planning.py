@@ -198,8 +198,8 @@ class _RegionPlanner:
             and not entry.is_new
             and situation.declared.keys().isdisjoint(entry.origins)
         ):
-            origins = " and ".join(entry.origins)
-            self._refuse_orphan(entry, found, f"only the removed region {origins} declared it")
+            origins = f"region{'s' * (len(entry.origins) > 1)} {' and '.join(entry.origins)}"
+            self._refuse_orphan(entry, found, f"only the removed {origins} declared it")
         elif self._region in situation.adopted:
             self._refuse_orphan(entry, found, "only the adopted deployment declared it")
         elif entry.kind is Kind.BUCKET:

@@ -33,7 +33,7 @@ def test_edits_of_two_regions_lose_nothing_and_leave_no_removed_access(project, 
     edit(world, _SEED + replicate, [()] * _STEP_COUNT, replicate=replicate)
 
 
-@pytest.mark.parametrize(("commit", "replicate"), [("3a9c29a", False), ("b32f4d4", True)])
+@pytest.mark.parametrize(("commit", "replicate"), [("3a9c29a", True), ("b32f4d4", False)])
 def test_a_released_stack_gets_its_ledger_in_an_up_that_removes_a_user(project, commit, replicate):
     world, terminal = _two_regions(project, released_code(project.directory / "old", commit))
     editor = Editor(world, _SEED, replicate=replicate)

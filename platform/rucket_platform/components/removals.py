@@ -33,8 +33,11 @@ def declared_contents(topology: Topology) -> dict[str, dict[str, Any]]:
 
 
 def contents_digest(contents: Mapping[str, Any]) -> str:
-    """Return a value that changes when a region declares another thing or number of keys."""
-    things = [(it["kind"], it["name"], it.get("key_count", 0)) for it in contents["entries"]]
+    """Return a value that changes when a region declares another thing, setting or key count."""
+    things = [
+        (it["kind"], it["name"], it.get("key_count", 0), it.get("settings", []))
+        for it in contents["entries"]
+    ]
     return hashlib.sha256(json.dumps(sorted(things)).encode()).hexdigest()
 
 

@@ -27,7 +27,7 @@ _APPLIED_HOME = "applied_home"
 """The output that records the `home` of the last `up`. A refresh does not change it."""
 
 # Removing `home` from a stack leaves the home where it is.
-_DEFAULTS: Mapping[str, Any] = {
+ROUTING_DEFAULTS: Mapping[str, Any] = {
     "consistency": "Regional",
     "reads": "Nearest",
     "replication": {},
@@ -202,7 +202,7 @@ def _declared(values: Properties) -> Properties:
 
 
 def _resets(state: Properties) -> Properties:
-    return {key: value for key, value in _DEFAULTS.items() if state.get(key)}
+    return {key: value for key, value in ROUTING_DEFAULTS.items() if state.get(key)}
 
 
 def _state(inputs: Properties) -> Properties:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.iam import IamClient
+from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.plan.planning import Removal
 
 _DELIVERY_TIMEOUT_S: Final = 120.0
+_LOCK: Final = "object_lock"
 
 _logger = logging.getLogger(__name__)
 
@@ -86,6 +88,11 @@ def _reset_bucket(
     if routing := {name: True for name in names if name in ROUTING_SETTINGS}:
         inputs = {**identity, "peers": [asdict(peer) for peer in peers]}
         BucketRoutingKind(region).update(bucket, routing, inputs)
+    # Resetting a lock that a failed `up` never applied would enable Object Lock for good.
+    if _LOCK in names:
+        with Buckets(region) as buckets:
+            if buckets.settings(bucket, {_LOCK: None})[_LOCK] is None:
+                names = [name for name in names if name != _LOCK]
     BucketKind(region).update(bucket, dict.fromkeys(names, True), identity)
 
 

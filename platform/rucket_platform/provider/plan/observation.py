@@ -11,6 +11,7 @@ from rucket_platform.clients.bucket_state import observe
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused
+from rucket_platform.provider.contents.bucket_routing import ROUTING_DEFAULTS
 from rucket_platform.provider.iam.attributes import Permissions, tags_of
 from rucket_platform.provider.iam.group import IamGroupKind
 from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
@@ -18,7 +19,7 @@ from rucket_platform.provider.iam.policy import IamPolicyKind
 from rucket_platform.provider.iam.role import IamRoleKind
 from rucket_platform.provider.plan.ledger import Kind, thing
 from rucket_platform.provider.plan.situation import Contents, Found
-from rucket_platform.topology import BUCKET_SETTINGS, IAM_PATH
+from rucket_platform.topology import IAM_PATH
 from rucket_platform.topology.copies import CopyLink
 
 if TYPE_CHECKING:
@@ -36,18 +37,20 @@ IAM_KINDS: Final[Mapping[Kind, Callable[[Connection | None], IamRecordKind]]] = 
     Kind.OIDC_PROVIDER: OidcProviderKind,
 }
 _POLICY_USERS: Final = {"User": Kind.USER, "Group": Kind.GROUP, "Role": Kind.ROLE}
+_NOT_PRINTED: Final = ("notifications", "replication", "logging")
+"""These settings refer to targets or buckets, which may have left with their region."""
 
 
 def read_contents(
-    admin: AdminClient, entries: Iterable[Entry], declared: Collection[Thing]
+    admin: AdminClient, entries: Iterable[Entry], unchanged: Collection[Thing]
 ) -> Contents:
-    """Look up the entries. Those that are not `declared` are described in full.
+    """Look up the entries. Those that are not `unchanged` are described in full.
 
     Raises:
         PlatformError: The region does not respond, or has not caught up.
     """
     with _Reader(admin) as reader:
-        results = {it.thing: reader.find(it, in_full=it.thing not in declared) for it in entries}
+        results = {it.thing: reader.find(it, in_full=it.thing not in unchanged) for it in entries}
     found = {key: result for key, result in results.items() if result is not None}
     return Contents(found, _is_joined(admin))
 
@@ -104,12 +107,16 @@ class _Reader:
         found = Found(count, usage["size_bytes"] + usage.get("noncurrent_size_bytes", 0), count > 0)
         if not in_full:
             return found
-        # A stack file has its own syntax for notifications.
-        names = {*BUCKET_SETTINGS} & {*entry.settings, "versioning"} - {"notifications"}
+        names = sorted({*entry.settings, "versioning"})
         with suppress(ResourceRefused):  # The bucket's policy can deny these requests.
             found = replace(found, has_versions=count > 0 or self._s3.has_versions(entry.name))
-            settings = observe(self._s3, self._admin, entry.name, dict.fromkeys(sorted(names)))
-            found = replace(found, declaration=_present(settings))
+            settings = observe(self._s3, self._admin, entry.name, dict.fromkeys(names))
+            present = _present({k: v for k, v in settings.items() if v != ROUTING_DEFAULTS.get(k)})
+            found = replace(
+                found,
+                declaration={key: it for key, it in present.items() if key not in _NOT_PRINTED},
+                absent_settings=tuple(name for name in entry.settings if name not in present),
+            )
         return found
 
     def _find_account(self, name: str) -> Found | None:
@@ -133,7 +140,10 @@ class _Reader:
             "boundary": permissions.boundary(record.description),
             "tags": tags_of(record.description),
         }
-        return Found(key_ids=record.access_key_ids, declaration=_present(fields))
+        absent = tuple(name for name in entry.settings if not fields[name])
+        return Found(
+            key_ids=record.access_key_ids, declaration=_present(fields), absent_settings=absent
+        )
 
     def _find_record(self, entry: Entry, *, in_full: bool) -> Found | None:
         kind = IAM_KINDS[entry.kind](None)

@@ -245,8 +245,14 @@ def _observed(
         declared = (
             situation.declared_anywhere if situation.replicates else situation.declared_in[name]
         )
+        known = combined(recorded)
+        unchanged = {
+            key
+            for key, entry in declared.items()
+            if {*entry.settings} <= {*(known[key].settings if key in known else ())}
+        }
         try:
-            contents[name] = read_contents(admin, entries.values(), declared)
+            contents[name] = read_contents(admin, entries.values(), unchanged)
         except PlatformError as error:
             problems[name] = str(error)
     return replace(situation, contents=contents), problems

@@ -187,6 +187,8 @@ class _RegionPlanner:
         situation = self._situation
         is_unfinished = entry.is_new and (found is None or found.has_versions)
         if entry.kind is Kind.BUCKET and (entry.on_removal is OnRemoval.KEEP or is_unfinished):
+            if entry.is_new and entry.settings:
+                self._add(Action.RESET_SETTINGS, entry, entry.settings)
             self._plan.notes.append(
                 f"{_sentence(entry)}{self._where} keeps its objects, and the stack no longer "
                 "manages it."

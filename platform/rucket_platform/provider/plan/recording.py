@@ -44,8 +44,9 @@ def with_replicas(situation: Situation) -> Ledger:
 def with_intent(situation: Situation, region: str) -> Ledger:
     """Record the things and keys that an `up` is about to create in a region that responds.
 
-    If that `up` fails and the edit is reverted, the next `up` can then remove them. Only a finished
-    `up` records the permission to delete what already existed, or to erase objects.
+    If that `up` fails and the edit is reverted, the next `up` can then remove them. The same holds
+    for new settings. Only a finished `up` records the permission to delete what already existed, or
+    to erase objects.
     """
     found, recorded = situation.contents[region].found, situation.recorded(region)
     for declared in situation.declared[region]:
@@ -65,7 +66,9 @@ def with_intent(situation: Situation, region: str) -> Ledger:
         foreign = foreign_keys(entry, key_ids)
         if entry.kind in USERS and len(key_ids) - len(foreign) < declared.key_count:
             entry = replace(entry, foreign_key_ids=foreign)
-        recorded[entry.thing] = entry
+        absent = declared.settings if existing is None else existing.absent_settings
+        settings = {*entry.settings, *(name for name in declared.settings if name in absent)}
+        recorded[entry.thing] = replace(entry, settings=tuple(sorted(settings)))
     part = RegionLedger(situation.generation, tuple(recorded.values()), situation.revoked(region))
     return {**situation.ledger, region: part}
 

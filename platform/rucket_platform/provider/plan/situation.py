@@ -23,6 +23,7 @@ class Found:
         users: The buckets that an account owns, or the identities that use a policy.
         declaration: The fields that would declare the thing as it is.
         backlog: For the key of a copy, what the source has not sent yet.
+        absent_settings: Those of the entry's settings that the thing is known to lack.
     """
 
     version_count: int = 0
@@ -32,6 +33,7 @@ class Found:
     users: tuple[Thing, ...] = ()
     declaration: Mapping[str, Any] = field(default_factory=dict)
     backlog: str = ""
+    absent_settings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -152,7 +152,12 @@ class MemoryWorld(logging.Handler):
         if region not in self._running:
             raise ServerUnreachable("the region is down")
         found = {
-            entry.thing: Found(len(it.objects), 0, bool(it.objects), tuple(it.key_ids))
+            entry.thing: Found(
+                len(it.objects),
+                has_versions=bool(it.objects),
+                key_ids=tuple(it.key_ids),
+                absent_settings=tuple({*entry.settings} - it.settings),
+            )
             for entry in entries
             if (it := self._stores[region].get(entry.thing)) is not None
         }
@@ -219,6 +224,9 @@ class MemoryWorld(logging.Handler):
 
     def accepts(self, region, key):
         return any(key["access_key_id"] in each.key_ids for each in self._stores[region].values())
+
+    def set_policy(self, region, bucket):
+        self._stores[region][Kind.BUCKET, bucket].settings.add("policy")
 
     def is_public(self, region, bucket):
         return "policy" in self._stores[region][Kind.BUCKET, bucket].settings

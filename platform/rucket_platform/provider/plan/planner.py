@@ -39,7 +39,7 @@ from rucket_platform.provider.plan.recording import (
     with_intent,
     with_replicas,
 )
-from rucket_platform.provider.plan.situation import Contents, Found, Situation
+from rucket_platform.provider.plan.situation import Situation
 from rucket_platform.provider.removal.region_removal import lost_regions
 from rucket_platform.provider.resource_kind import require_connection
 
@@ -101,8 +101,8 @@ class Planner:
             admins = {name: admin for name, admin in found.items() if admin is not None}
         situation, _ = _observed(situation, admins)
         # The sources stop copying when their nodes restart, so their backlogs count only now.
-        contents = {name: _with_backlogs(situation, name, admins) for name in situation.contents}
-        situation = replace(situation, ledger=with_replicas(situation), contents=contents)
+        backlogs = _backlogs(situation, admins)
+        situation = replace(situation, ledger=with_replicas(situation), backlogs=backlogs)
         self._situation = situation
         self._plan = make_plan(situation)
         if self._plan.refusals:
@@ -258,16 +258,16 @@ def _observed(
     return replace(situation, contents=contents), problems
 
 
-def _with_backlogs(situation: Situation, name: str, admins: Mapping[str, AdminClient]) -> Contents:
+def _backlogs(situation: Situation, admins: Mapping[str, AdminClient]) -> dict[str, str]:
     """Ask the source of each removed copy what it has not sent."""
-    found = dict(situation.contents[name].found)
-    for key, entry in situation.recorded(name).items():
-        if entry.kind is Kind.COPY_KEY and key in found and key not in situation.declared_in[name]:
-            link = copy_link(entry)
-            with suppress(PlatformError, KeyError):  # The source may have lost the bucket.
-                backlog = copy_backlog(admins[link.source], admins[name], link)
-                found[key] = Found(backlog=backlog)
-    return replace(situation.contents[name], found=found)
+    backlogs = {}
+    for entry in situation.stopping_copies():
+        link = copy_link(entry)
+        if {link.source, link.destination} <= situation.contents.keys():
+            with suppress(PlatformError):  # The source may have lost the bucket.
+                source, destination = admins[link.source], admins[link.destination]
+                backlogs[entry.name] = copy_backlog(source, destination, link)
+    return backlogs
 
 
 def _after_earlier_release(ledger: Ledger, layouts: Sequence[RegionLayout]) -> Ledger:

@@ -84,6 +84,8 @@ def make_plan(situation: Situation, regions: Iterable[str] | None = None) -> Pla
     plan = Plan()
     for region in situation.declared if regions is None else regions:
         _RegionPlanner(situation, region, plan).run()
+    for key in situation.stopping_copies():
+        _check_stopping_copy(situation, key, plan)
     # A bucket that was empty a moment ago is the most likely step to fail, so it comes first. An
     # erasure comes last, when the removed users can no longer write.
     plan.removals.sort(
@@ -194,7 +196,7 @@ class _RegionPlanner:
                 "manages it."
             )
         elif entry.kind is Kind.COPY_KEY:
-            self._remove_copy_key(entry, found)
+            self._add(Action.DELETE, entry)
         elif (
             entry.origins
             and not entry.is_new
@@ -291,18 +293,32 @@ class _RegionPlanner:
             return False
         return {"policies", "boundary"}.isdisjoint((*entry.settings, *declaration.settings))
 
-    def _remove_copy_key(self, entry: Entry, found: Found | None) -> None:
-        bucket, source, _ = entry.name.split("/")
-        keeps_copy = (Kind.BUCKET, bucket) in self._situation.declared_in[self._region]
-        if found and found.backlog and keeps_copy and source not in self._situation.lost:
-            self._plan.refusals.append(
-                f"Region {source} has not finished copying bucket {bucket} to region "
-                f"{self._region}: {found.backlog}. Run `up` again when `rucket admin replication "
-                f"status {bucket}` shows no backlog in region {source}. If the copying has already "
-                "stopped, declare the copy again first."
-            )
-        else:
-            self._add(Action.DELETE, entry)
+
+def _check_stopping_copy(situation: Situation, key: Entry, plan: Plan) -> None:
+    """A backlog that is unknown prevents only the erasure of the source."""
+    bucket, source, destination = key.name.split("/")
+    backlog = situation.backlogs.get(key.name)
+    if backlog == "" or source in situation.lost or source not in situation.declared:
+        return
+    erasures = ((it.region, it.entry.name) for it in plan.removals if it.action is Action.ERASE)
+    if backlog:
+        plan.refusals.append(
+            f"Region {source} has not finished copying bucket {bucket} to region {destination}: "
+            f"{backlog}. Run `up` again when `rucket admin replication status {bucket}` shows no "
+            f"backlog in region {source}. If the copying has already stopped, declare the copy "
+            "again first."
+        )
+    elif (source, bucket) in erasures:
+        plan.refusals.append(
+            f"Bucket {bucket} would be erased in region {source}, but Rucket cannot check whether "
+            f"its copy in region {destination} is complete. Both regions must serve requests. "
+            "Declare the bucket and its copy again, run `up`, and then repeat the edit."
+        )
+    else:
+        plan.notes.append(
+            f"The copy of bucket {bucket} in region {destination} may lack objects from region "
+            f"{source}, because its backlog cannot be checked."
+        )
 
 
 def _sentence(entry: Entry) -> str:

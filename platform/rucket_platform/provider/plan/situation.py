@@ -22,7 +22,6 @@ class Found:
         has_versions: Whether a bucket has objects or delete markers.
         users: The buckets that an account owns, or the identities that use a policy.
         declaration: The fields that would declare the thing as it is.
-        backlog: For the key of a copy, what the source has not sent yet.
         absent_settings: Those of the entry's settings that the thing is known to lack.
     """
 
@@ -32,7 +31,6 @@ class Found:
     key_ids: tuple[str, ...] = ()
     users: tuple[Thing, ...] = ()
     declaration: Mapping[str, Any] = field(default_factory=dict)
-    backlog: str = ""
     absent_settings: tuple[str, ...] = ()
 
 
@@ -52,6 +50,8 @@ class Situation:
         declared: The declarations of each region that remains in the stack.
         contents: Omits each region that does not respond or has not caught up.
         lost, adopted: The regions that the operator has given up or is taking over.
+        backlogs: What the source of each removed copy has not sent, by the name of the copy's key.
+            Empty if the source has sent everything, and omitted if that is unknown.
     """
 
     ledger: Ledger
@@ -60,6 +60,7 @@ class Situation:
     contents: Mapping[str, Contents] = field(default_factory=dict)
     lost: frozenset[str] = frozenset()
     adopted: frozenset[str] = frozenset()
+    backlogs: Mapping[str, str] = field(default_factory=dict)
 
     @cached_property
     def generation(self) -> int:
@@ -97,6 +98,17 @@ class Situation:
             if entry.is_shared or self.is_joined(name)
         ]
         return combined(replace(entry, is_shared=True) for entry in entries)
+
+    def stopping_copies(self) -> list[Entry]:
+        """Return the keys of the copies that stop, although their destinations keep the bucket."""
+        return [
+            entry
+            for region, declared in self.declared_in.items()
+            for entry in self.recorded(region).values()
+            if entry.kind is Kind.COPY_KEY
+            and entry.thing not in declared
+            and (Kind.BUCKET, entry.name.partition("/")[0]) in declared
+        ]
 
     def revoked(self, region: str) -> tuple[Entry, ...]:
         """Return the users whose listed keys must not exist in a region."""

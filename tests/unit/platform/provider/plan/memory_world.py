@@ -200,6 +200,12 @@ class MemoryWorld(logging.Handler):
     def lose_state(self):
         self.down(is_partial=False)
 
+    def stop(self, region):
+        self._running.discard(region)
+
+    def delete(self, region, thing):
+        del self._stores[region][thing]
+
     def lose_disk(self, region):
         self._running.discard(region)
         if region not in self._joined:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rucket_platform.provider.plan import planner
+from rucket_platform.provider.plan.ledger import Kind
 from tests.unit.platform.provider.plan.memory_world import MemoryWorld
 
 _OBJECTS = "arn:aws:s3:::photos/*"
@@ -46,3 +48,36 @@ def test_the_revert_of_a_failed_up_keeps_a_setting_that_the_bucket_already_had(w
 
     assert up(world, [_PHOTOS]).is_done
     assert world.is_public("eu", "photos")
+
+
+@pytest.mark.parametrize("region", ["eu", "us"])
+def test_a_source_is_not_erased_if_the_backlog_of_its_copy_is_unknown(world, region):
+    up(world, [_COPIED])
+    world.put("eu", "photos", "late.jpg", ())
+    world.stop(region)
+
+    refused = up(world, us=[_PHOTOS])
+
+    assert not refused.is_done
+    assert "cannot check whether its copy in region us is complete" in refused.text
+    assert up(world, [_COPIED]).is_done
+    assert world.has("eu", "photos", "late.jpg")
+    assert "erase bucket photos in region eu" in up(world, us=[_PHOTOS]).text
+
+
+def test_a_source_is_not_erased_if_its_copy_has_lost_its_key_and_has_a_backlog(world, monkeypatch):
+    up(world, [_COPIED])
+    world.delete("us", (Kind.COPY_KEY, "photos/eu/us"))
+    monkeypatch.setattr(planner, "copy_backlog", lambda *_: "late.jpg has not arrived")
+
+    assert "has not finished copying" in up(world, us=[_PHOTOS]).text
+
+
+def test_stopping_a_copy_with_an_unknown_backlog_is_reported(world):
+    up(world, [_COPIED])
+    world.stop("us")
+
+    stopped = up(world, [_PHOTOS], [_PHOTOS])
+
+    assert stopped.is_done
+    assert "may lack objects" in stopped.text

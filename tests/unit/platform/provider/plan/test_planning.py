@@ -94,7 +94,8 @@ def test_a_new_copy_cannot_inherit_the_erasure_of_existing_objects():
 
 def test_a_kept_copy_must_have_no_backlog_unless_its_source_is_given_up():
     key = Entry(Kind.COPY_KEY, "photos/us/eu")
-    found = situation([PHOTOS, key], [PHOTOS], [(PHOTOS, FULL), (key, Found(backlog="a is late"))])
+    found = situation([PHOTOS, key], [PHOTOS], [(PHOTOS, FULL), (key, Found())])
+    found = replace(found, declared={"eu": [PHOTOS], "us": []}, backlogs={key.name: "a is late"})
 
     assert "a is late" in refusal(found)
     assert len(steps(replace(found, lost=frozenset({"us"})))) == 1

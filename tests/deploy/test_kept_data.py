@@ -106,3 +106,24 @@ def test_nothing_is_erased_without_the_stack_file(project: Project) -> None:
 
     project.declare(topology)
     assert "Erased the data of node eu-1" in project.run("down").all
+
+
+def test_a_protected_or_excluded_bucket_is_not_erased(project):
+    eu = region("eu")
+    project.declare({"regions": [eu | {"buckets": [{"name": "photos", "force_destroy": True}]}]})
+    project.run("up")
+    s3 = project.s3("eu")
+    s3.put_object(Bucket="photos", Key="a", Body=b"kept")
+    resources = json.loads(project.pulumi("stack", "export").out)["deployment"]["resources"]
+    (urn,) = (each["urn"] for each in resources if each["type"] == "rucket:platform:Bucket")
+    project.pulumi("state", "protect", "--yes", urn)
+    project.declare({"regions": [eu]})
+
+    assert "protected" in project.run("up", expect=1).all
+    assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+
+    project.pulumi("state", "unprotect", "--yes", urn)
+    for option in ("--exclude", "--target"):
+        refused = project.pulumi("up", "--yes", "--skip-preview", option, urn, expect=1)
+        assert "without `--target`" in refused.all
+    assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"

@@ -49,7 +49,7 @@ from rucket_platform.provider.contents.copy_key import CopyKeyKind, CopySecretKi
 from rucket_platform.provider.contents.region_contents import refresh_content
 from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.contents.user_keys import UserKeysKind
-from rucket_platform.provider.engine.operation import current_stack_file, is_destroying
+from rucket_platform.provider.engine.operation import current_stack_file, is_destroying, is_targeted
 from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
     ChangeCheckKind,
@@ -313,7 +313,9 @@ class RucketProvider(Provider):
             return
         kind = self._kind(request.type)
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
-        if kind.token in _CONTENTS and _IN_DEPLOYMENT in request.urn:
+        if _is_planned(kind, request.urn):
+            if not is_destroying():
+                _refuse_if_targeted("delete")
             _report_unplanned(kind.token, request.resource_id, state)
             return
         if layout_of is not None:
@@ -345,6 +347,11 @@ class RucketProvider(Provider):
                 inputs[LEDGER] = self._planner.check(old, inputs)
             if not old and isinstance(catch_ups := self._kinds[CatchUpKind.token], CatchUpKind):
                 catch_ups.inspect_new_stack(after)
+        elif _is_planned(kind, urn):
+            if not old:
+                _refuse_if_targeted("create")
+            elif old.get("force_destroy") and not inputs.get("force_destroy"):
+                _refuse_if_targeted("remove `force_destroy` from")
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
             ownership.check_new_region(RegionLayout.from_host_secrets(inputs))
         elif (new := _placement(kind, inputs)) and ownership.check_placement(
@@ -399,6 +406,19 @@ def _placement(kind: ResourceKind, values: Properties) -> Placement | None:
     if kind.token in _SERVICE_DIRECTORIES:
         return Placement.of_service(str(_SERVICE_DIRECTORIES[kind.token]), values)
     return None
+
+
+def _is_planned(kind: ResourceKind, urn: str) -> bool:
+    return kind.token in _CONTENTS and _IN_DEPLOYMENT in urn
+
+
+def _refuse_if_targeted(action: str) -> None:
+    """A targeted run can leave out the resources that keep the ledger and carry out the plan."""
+    if is_targeted():
+        raise ResourceRefused(
+            f"To {action} this resource, run `up` without `--target`, because the stack's ledger "
+            "must record the change."
+        )
 
 
 def _report_unplanned(token: str, resource_id: str, state: Properties) -> None:

@@ -100,6 +100,9 @@ class Engine:
             StackError: The deployment failed. The message names the resources and the reasons.
         """
         self.create_stack()
+        if self._has_protected_resources():
+            # The engine refuses their deletion only after the plan has been carried out.
+            self.preview(is_quiet=True)
         return self._run_operation(
             "deploying",
             "under half a minute",
@@ -178,6 +181,15 @@ class Engine:
                 f"stack {self._workspace.stack} has not been brought up yet, so run "
                 f"`{command('up', self._workspace.stack)}` first"
             )
+
+    def _has_protected_resources(self) -> bool:
+        # Check the file first, because exporting the state is slow and is rarely needed.
+        workspace = self._workspace
+        if workspace.has_local_state and b'"protect"' not in workspace.checkpoint.read_bytes():
+            return False
+        return any(
+            each.get("protect") and each["type"].startswith("rucket:") for each in self.resources()
+        )
 
     def _stack_exists(self) -> bool:
         if self._workspace.has_local_state and not self._workspace.checkpoint.exists():

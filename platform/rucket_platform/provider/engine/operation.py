@@ -33,6 +33,20 @@ def is_destroying() -> bool:
     return is_destroy_command(_engine_arguments())
 
 
+def is_targeted() -> bool:
+    """Whether the engine changes only the resources that `--target` selects."""
+    return _has_option("--target", "-t")
+
+
+def is_partial() -> bool:
+    """Whether `--target` or `--exclude` keeps the engine from changing some resources."""
+    return is_targeted() or _has_option("--exclude")
+
+
+def _has_option(*names: str) -> bool:
+    return any(word.partition("=")[0] in names for word in _engine_arguments())
+
+
 def current_stack_file(stack: str) -> Path | None:
     """Return the stack file of the engine that started this provider, if there is such a file."""
     return find_stack_file(stack, _engine_arguments(), Path.cwd())

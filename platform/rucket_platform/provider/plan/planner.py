@@ -13,6 +13,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import PlatformError, ResourceRefused
 from rucket_platform.invocation import command
+from rucket_platform.provider.engine.operation import is_partial
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.ownership import ADOPT_REGIONS
 from rucket_platform.provider.guards.region_layout import DeployedRegion
@@ -93,6 +94,7 @@ class Planner:
             any(layout.replicas for layout in self._layouts.values()),
             lost=lost_regions(),
             adopted=frozenset(os.environ.get(ADOPT_REGIONS, "").split()),
+            is_partial=is_partial(),
         )
         situation = replace(situation, ledger=self._load(old, situation))
         admins = {}

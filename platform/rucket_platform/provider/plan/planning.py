@@ -86,6 +86,12 @@ def make_plan(situation: Situation, regions: Iterable[str] | None = None) -> Pla
         _RegionPlanner(situation, region, plan).run()
     for key in situation.stopping_copies():
         _check_stopping_copy(situation, key, plan)
+    if situation.is_partial and plan.removals:
+        plan.refusals.append(
+            f"This `up` would {', and '.join(map(str, plan.removals))}. Rucket cannot limit "
+            "removals to selected resources. Declare what should stay, and run `up` without "
+            "`--target` or `--exclude`."
+        )
     # A bucket that was empty a moment ago is the most likely step to fail, so it comes first. An
     # erasure comes last, when the removed users can no longer write.
     plan.removals.sort(

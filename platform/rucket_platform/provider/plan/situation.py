@@ -52,6 +52,7 @@ class Situation:
         lost, adopted: The regions that the operator has given up or is taking over.
         backlogs: What the source of each removed copy has not sent, by the name of the copy's key.
             Empty if the source has sent everything, and omitted if that is unknown.
+        is_partial: Whether the operator has left some resources out of the run.
     """
 
     ledger: Ledger
@@ -61,6 +62,7 @@ class Situation:
     lost: frozenset[str] = frozenset()
     adopted: frozenset[str] = frozenset()
     backlogs: Mapping[str, str] = field(default_factory=dict)
+    is_partial: bool = False
 
     @cached_property
     def generation(self) -> int:

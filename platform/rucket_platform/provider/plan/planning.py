@@ -163,8 +163,12 @@ class _RegionPlanner:
         foreign = foreign_keys(entry, existing)
         own = [key for key in entry.key_ids if key in existing]
         own += [key for key in existing if key not in (*own, *foreign)]
-        surplus = own[: max(0, len(own) - declaration.key_count)]
-        self._revoke(entry, [key for key in surplus if key in entry.key_ids])
+        oldest = own[: max(0, len(own) - declaration.key_count)]
+        surplus = [key for key in oldest if key in entry.key_ids]
+        self._revoke(entry, surplus)
+        is_reverted = entry.foreign_key_ids is not None and declaration.key_count == entry.key_count
+        if surplus and is_reverted:
+            self._refuse_unfinished_rotation(entry, surplus, own[entry.key_count :])
         if not foreign:
             return
         subject = f"{_sentence(entry)}{self._where} has {_keys(foreign)}"
@@ -176,6 +180,14 @@ class _RegionPlanner:
             )
         else:
             self._plan.notes.append(f"{subject}, which the stack does not manage.")
+
+    def _refuse_unfinished_rotation(self, user: Entry, old: list[str], new: list[str]) -> None:
+        """Only the operator knows which of the keys the clients use."""
+        self._plan.refusals.append(
+            f"{_sentence(user)}{self._where} has {_keys(new)} from an `up` that did not finish, so "
+            f"this `up` would delete {_keys(old)}. To rotate, first finish an `up` with the higher "
+            f"`access_keys`. To undo the rotation, run: {_key_commands(user, new)}"
+        )
 
     def _check_new_copies(self) -> None:
         for entry in self._situation.declared[self._region]:

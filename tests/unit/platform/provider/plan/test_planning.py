@@ -152,3 +152,13 @@ def test_a_removed_region_keeps_no_secret_keys(tmp_path):
     storage.erase_saved_keys([RegionLayout("eu", "eu", nodes=["a"], directory=str(tmp_path))])
 
     assert "secret" not in keys.read_text()
+
+
+def test_the_revert_of_a_failed_rotation_does_not_delete_the_key_in_use():
+    failed = situation([APP], [replace(APP, key_count=2)], [(APP, Found(key_ids=("OLD",)))])
+    (pending,) = with_intent(failed, "eu")["eu"].entries
+
+    reverted = situation([pending], [APP], [(APP, Found(key_ids=("OLD", "NEW")))])
+
+    assert refusal(reverted).endswith("--user-name App --access-key-id NEW")
+    assert steps(situation([pending], [APP], [(APP, Found(key_ids=("OLD",)))])) == []

@@ -123,7 +123,9 @@ def test_a_protected_or_excluded_bucket_is_not_erased(project):
     assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
 
     project.pulumi("state", "unprotect", "--yes", urn)
-    for option in ("--exclude", "--target"):
-        refused = project.pulumi("up", "--yes", "--skip-preview", option, urn, expect=1)
-        assert "without `--target`" in refused.all
+    refused = project.pulumi("up", "--yes", "--skip-preview", "--exclude", urn, expect=1)
+    assert "would erase bucket photos" in refused.all
+    project.declare({"regions": [eu | {"buckets": [{"name": "photos"}, {"name": "photos-2"}]}]})
+    refused = project.pulumi("up", "--yes", "--refresh=false", "--target", f"{urn}-2", expect=1)
+    assert "run `up` without `--target`" in refused.all
     assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"

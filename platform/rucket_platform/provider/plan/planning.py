@@ -117,6 +117,7 @@ class _RegionPlanner:
         self._situation, self._region, self._plan = situation, region, plan
         self._recorded = situation.recorded(region)
         self._contents = situation.contents.get(region)
+        self._replicas: list[Entry] = []
         # Replicating regions would otherwise repeat each message.
         self._where = "" if situation.replicates else f" in region {region}"
 
@@ -129,6 +130,12 @@ class _RegionPlanner:
                 self._remove(entry, found)
             else:
                 self._keep(entry, declaration, found)
+        if self._replicas:
+            self._plan.notes.append(
+                f"Region {self._region} still has replicas of "
+                f"{', '.join(map(str, self._replicas))}. Changes to their permissions no longer "
+                "reach that region. Declare them there too, or delete them there."
+            )
         for user in self._situation.revoked(self._region):
             if found := self._find(user):
                 self._revoke(user, [key for key in user.key_ids if key in found.key_ids])
@@ -152,7 +159,10 @@ class _RegionPlanner:
         if dropped := [name for name in entry.settings if name not in declaration.settings]:
             self._add(Action.RESET_SETTINGS, entry, dropped)
         is_own = entry.thing in self._situation.declared_in[self._region]
-        if entry.kind is Kind.BUCKET and not (is_own or self._situation.replicates):
+        is_replica = not (is_own or self._situation.replicates)
+        if is_replica and entry.kind not in (Kind.BUCKET, Kind.ACCOUNT):
+            self._replicas.append(entry)
+        if is_replica and entry.kind is Kind.BUCKET:
             self._plan.notes.append(
                 f"Region {self._region} keeps its replica of {entry}, which the stack no longer "
                 "manages there."

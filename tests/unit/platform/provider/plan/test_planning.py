@@ -162,3 +162,12 @@ def test_the_revert_of_a_failed_rotation_does_not_delete_the_key_in_use():
 
     assert refusal(reverted).endswith("--user-name App --access-key-id NEW")
     assert steps(situation([pending], [APP], [(APP, Found(key_ids=("OLD",)))])) == []
+
+
+def test_a_former_replica_of_an_identity_is_reported_until_its_region_declares_it():
+    found = situation([replace(APP, is_shared=True)], [], [(APP, Found(key_ids=("OLD",)))])
+
+    (note,) = make_plan(replace(found, declared={"eu": [], "us": [APP]})).notes
+
+    assert note.startswith("Region eu still has replicas of IAM user App.")
+    assert not make_plan(replace(found, declared={"eu": [APP], "us": [APP]})).notes

@@ -24,6 +24,7 @@ from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 from rucket_platform.errors import PlatformError
 from rucket_platform.provider.engine import messages
 from rucket_platform.provider.erasure import IN_STACK_FILE
+from rucket_platform.provider.plan.ledger import IN_LEDGER
 from rucket_platform.provider.resource_kind import PartialCreateError
 from rucket_platform.provider.schema.provider_schema import VERSION
 
@@ -60,11 +61,12 @@ class PlainErrorServicer(ProviderServicer):
         return await context.abort(grpc.StatusCode.FAILED_PRECONDITION, refusal)
 
     async def Delete(self, request: Any, context: Any) -> Any:  # noqa: N802 -- the RPC's name
-        """Delete a resource, and pass `IN_STACK_FILE` along with its state.
+        """Delete a resource, and pass `IN_STACK_FILE` and `IN_LEDGER` along with its state.
 
         The SDK omits the inputs. Unlike the state, they are recorded even if nothing has changed.
         """
-        request.properties[IN_STACK_FILE] = IN_STACK_FILE in request.old_inputs
+        for marker in (IN_STACK_FILE, IN_LEDGER):
+            request.properties[marker] = marker in request.old_inputs
         return await super().Delete(request, context)
 
     def __getattribute__(self, name: str) -> Any:

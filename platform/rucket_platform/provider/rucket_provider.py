@@ -73,6 +73,7 @@ from rucket_platform.provider.iam.policy import IamPolicyKind
 from rucket_platform.provider.iam.role import IamRoleKind
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.plan.kinds import IntentKind, RemovalsKind
+from rucket_platform.provider.plan.ledger import IN_LEDGER
 from rucket_platform.provider.plan.planner import LEDGER, Planner
 from rucket_platform.provider.properties import (
     UNKNOWN,
@@ -130,7 +131,6 @@ _CONTENTS = frozenset(
 _IN_DEPLOYMENT = "rucket:platform:Deployment$rucket:platform:Region$"
 # The first ledger of a stack from an earlier release lacks these kinds.
 _NOT_IN_LAYOUTS = (BucketRoutingKind.token, CopyKeyKind.token)
-_IN_LEDGER = "in_ledger"
 _SERVICE_DIRECTORIES = {
     EndpointKind.token: layout.LOAD_BALANCER,
     MonitoringKind.token: layout.MONITORING,
@@ -210,7 +210,7 @@ class RucketProvider(Provider):
         if erasure.ERASING_INPUTS & kind.inputs.keys() and self._in_stack_file(stack):
             inputs[erasure.IN_STACK_FILE] = True
         if kind.token in _NOT_IN_LAYOUTS:
-            inputs[_IN_LEDGER] = True
+            inputs[IN_LEDGER] = True
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
             failures=[CheckFailure(key, reason) for key, reason in errors.items()],
@@ -422,7 +422,7 @@ def _refuse_if_targeted(action: str) -> None:
 
 
 def _report_unplanned(token: str, resource_id: str, state: Properties) -> None:
-    if token not in _NOT_IN_LAYOUTS or state.get(_IN_LEDGER) or is_destroying():
+    if token not in _NOT_IN_LAYOUTS or state.get(IN_LEDGER) or is_destroying():
         return
     parts = [name for name in ROUTING_SETTINGS if state.get(name)]
     if parts or token == CopyKeyKind.token:

@@ -206,3 +206,20 @@ def test_the_stack_file_is_found_as_pulumi_finds_it(tmp_path):
     assert find_stack_file("test", ["destroy"], tmp_path) is None
     assert find_stack_file("prod", ["--config-file", "a.yaml"], tmp_path) == tmp_path / "a.yaml"
     assert find_stack_file("prod", ["--config-file=b.yaml"], tmp_path) == tmp_path / "b.yaml"
+
+
+async def test_a_setting_that_the_ledger_knows_is_not_reported_as_left_over(monkeypatch, caplog):
+    monkeypatch.setattr(operation, "_engine_arguments", lambda: ["up"])
+    released = {"bucket": "photos", "consistency": "Global"}
+    types = "rucket:platform:Deployment$rucket:platform:Region$rucket:platform:BucketRouting"
+    deletion = provider_pb2.DeleteRequest(
+        urn=urn(types),
+        id="photos",
+        properties=PropertyValue.marshal_map(to_engine(released, frozenset())),
+        old_inputs=PropertyValue.marshal_map(to_engine({"in_ledger": True}, frozenset())),
+    )
+    servicer = PlainErrorServicer([], "0", RucketProvider(FakeSubstrate()), engine_address="")
+
+    await servicer.Delete(deletion, SimpleNamespace())
+
+    assert "does not remove" not in caplog.text

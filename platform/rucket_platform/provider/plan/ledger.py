@@ -100,8 +100,8 @@ class RegionLedger:
 
     Attributes:
         generation: Rises each time that a finished `up` saves the ledger.
-        revoked: The users with the keys that the stack has deleted, oldest first. A restore can
-            bring those keys back.
+        revoked: The users with the keys that the stack has deleted, and the other grants that it
+            has removed, oldest first. A restore can bring them back.
     """
 
     generation: int = 0

@@ -250,8 +250,9 @@ def _observed(
         known = combined(recorded)
         unchanged = {
             key
-            for key, entry in declared.items()
-            if {*entry.settings} <= {*(known[key].settings if key in known else ())}
+            for key in declared
+            if key not in entries
+            or entries[key].settings == (known[key].settings if key in known else ())
         }
         try:
             contents[name] = read_contents(admin, entries.values(), unchanged)

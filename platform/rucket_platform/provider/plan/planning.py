@@ -136,9 +136,11 @@ class _RegionPlanner:
                 f"{', '.join(map(str, self._replicas))}. Changes to their permissions no longer "
                 "reach that region. Declare them there too, or delete them there."
             )
-        for user in self._situation.revoked(self._region):
-            if found := self._find(user):
-                self._revoke(user, [key for key in user.key_ids if key in found.key_ids])
+        for entry in self._situation.revoked(self._region):
+            if (found := self._find(entry)) and entry.kind in USERS:
+                self._revoke(entry, [key for key in entry.key_ids if key in found.key_ids])
+            elif found:
+                self._report_revived(entry, found)
         # Before the first record, an existing bucket may be the stack's own copy.
         if self._situation.generation and self._region in self._situation.ledger:
             self._check_new_copies()
@@ -152,6 +154,18 @@ class _RegionPlanner:
     def _revoke(self, user: Entry, key_ids: Collection[str]) -> None:
         if key_ids:
             self._add(Action.REVOKE_KEYS, user, key_ids)
+
+    def _report_revived(self, entry: Entry, found: Found) -> None:
+        """Unlike a key, an identity or a setting may have been created again on purpose."""
+        known = (self._recorded.get(entry.thing), self._situation.declaration(self._region, entry))
+        managed = {name for each in known if each is not None for name in each.settings}
+        settings = [it for it in entry.settings if it in found.declaration and it not in managed]
+        if settings or not (entry.kind is Kind.BUCKET or any(known)):
+            state = f"has {' and '.join(settings)}" if settings else "exists"
+            self._plan.notes.append(
+                f"{_sentence(entry)}{self._where} {state}, although an earlier `up` removed that. "
+                "If a restore has brought it back, remove it by hand. Otherwise, declare it."
+            )
 
     # --- Things that are still declared
 

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from rucket_platform.provider.plan.situation import Situation
 
 REVOKED_USERS_MAX: Final = 200
-"""How many deletions of keys each region remembers."""
+"""How many deletions of keys each region remembers, and how many removals of other grants."""
+
+_GRANTING_KINDS: Final = (Kind.GROUP, Kind.ROLE, Kind.OIDC_PROVIDER)
+_RISKY_SETTINGS: Final = ("acl", "lifecycle", "policy")
 
 
 def with_replicas(situation: Situation) -> Ledger:
@@ -83,11 +86,13 @@ def finished(situation: Situation, key_ids: Mapping[str, Mapping[str, Sequence[s
     for region in situation.declared:
         entries = combined(_managed(situation, region, key_ids))
         kept = {key for entry in entries.values() for key in entry.key_ids}
-        revoked = [*situation.revoked(region), *_revoked(situation, region, kept)]
+        revoked = dict.fromkeys((*situation.revoked(region), *_revoked(situation, region, kept)))
+        keys = [entry for entry in revoked if entry.kind in USERS]
+        grants = [entry for entry in revoked if entry.kind not in USERS]
         parts[region] = RegionLedger(
             situation.generation + 1,
             tuple(entry for _, entry in sorted(entries.items())),
-            tuple(dict.fromkeys(revoked))[-REVOKED_USERS_MAX:],
+            (*keys[-REVOKED_USERS_MAX:], *grants[-REVOKED_USERS_MAX:]),
         )
     return parts
 
@@ -127,9 +132,15 @@ def _managed(
 
 def _revoked(situation: Situation, region: str, kept: set[str]) -> Iterator[Entry]:
     for entry in situation.recorded(region).values():
-        deleted = _surplus(entry, situation.declaration(region, entry))
-        if key_ids := tuple(key for key in deleted if key not in kept):
+        declaration = situation.declaration(region, entry)
+        if key_ids := tuple(key for key in _surplus(entry, declaration) if key not in kept):
             yield Entry(entry.kind, entry.name, key_ids=key_ids)
+        elif entry.kind in _GRANTING_KINDS and declaration is None:
+            yield Entry(entry.kind, entry.name)
+        elif entry.kind is Kind.BUCKET and (declaration or entry.on_removal is not OnRemoval.KEEP):
+            dropped = {*entry.settings} - {*(declaration.settings if declaration else ())}
+            if settings := tuple(name for name in _RISKY_SETTINGS if name in dropped):
+                yield Entry(entry.kind, entry.name, settings=settings)
 
 
 def _surplus(user: Entry, declaration: Entry | None) -> tuple[str, ...]:

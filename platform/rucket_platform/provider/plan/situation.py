@@ -113,7 +113,7 @@ class Situation:
         ]
 
     def revoked(self, region: str) -> tuple[Entry, ...]:
-        """Return the users whose listed keys must not exist in a region."""
+        """Return the keys, identities and bucket settings that the stack has removed."""
         return self.ledger.get(region, RegionLedger()).revoked
 
     def _entries(self, region: str) -> Sequence[Entry]:

@@ -171,3 +171,20 @@ def test_a_former_replica_of_an_identity_is_reported_until_its_region_declares_i
 
     assert note.startswith("Region eu still has replicas of IAM user App.")
     assert not make_plan(replace(found, declared={"eu": [APP], "us": [APP]})).notes
+
+
+def test_a_grant_that_a_restore_has_revived_is_reported():
+    role, public = Entry(Kind.ROLE, "ci", ("eu",)), replace(PHOTOS, settings=("policy", "tags"))
+    found = [(role, Found()), (PHOTOS, Found(declaration={"policy": {}, "tags": {}}))]
+    removed = situation([role, public], [PHOTOS], found)
+    ledger = finished(removed, {})
+
+    plan = make_plan(replace(removed, ledger=ledger))
+
+    assert not plan.removals
+    assert [note.partition(",")[0] for note in plan.notes] == [
+        "IAM role ci in region eu exists",
+        "Bucket photos in region eu has policy",
+    ]
+    assert not make_plan(replace(removed, ledger=ledger, declared={"eu": [role, public]})).notes
+    assert not make_plan(replace(situation([], [PHOTOS], [(PHOTOS, FULL)]), ledger=ledger)).notes

@@ -30,6 +30,17 @@ def known_keys(
     return existing_keys([*read_saved(), *recorded], existing)
 
 
+def surplus_keys(keys: Sequence[Key], count: int, read_saved: Callable[[], list[Key]]) -> list[Key]:
+    """Return the keys to delete, so that `count` keys remain.
+
+    A key that was never saved comes from an `up` that failed, so it goes before the oldest key.
+    """
+    if len(keys) <= count:
+        return []
+    saved = {key["access_key_id"] for key in read_saved()}
+    return sorted(keys, key=lambda key: key["access_key_id"] in saved)[: len(keys) - count]
+
+
 def existing_keys(keys: Iterable[Key], existing: Collection[str]) -> list[Key]:
     """Return the keys that the server has, in order and without duplicates."""
     found: dict[str, Key] = {}

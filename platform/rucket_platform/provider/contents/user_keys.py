@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import ResourceRefused, ServerUnreachable, SubstrateError
 from rucket_platform.provider.contents.access_key import derive_key
-from rucket_platform.provider.known_keys import existing_keys, known_keys, report_unmanaged
+from rucket_platform.provider.known_keys import (
+    existing_keys,
+    known_keys,
+    report_unmanaged,
+    surplus_keys,
+)
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
@@ -112,8 +117,9 @@ class UserKeysKind:
         else:
             if len(keys) < count:
                 report_unmanaged(resource_id, keys, existing)
-            while len(keys) > count:
-                admin.delete_access_key(resource_id, keys.pop(0)["access_key_id"])
+            for key in surplus_keys(keys, count, lambda: self._saved_keys(inputs)):
+                admin.delete_access_key(resource_id, key["access_key_id"])
+                keys.remove(key)
             while len(keys) < count:
                 keys.append(generated_pair())
                 admin.create_access_key(resource_id, AccessKeyPair(**keys[-1]))

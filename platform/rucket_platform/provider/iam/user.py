@@ -17,7 +17,12 @@ from rucket_platform.clients.iam import POLICY_NAME, IamClient
 from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.provider.iam.attributes import Permissions, apply_tags, tags_of
 from rucket_platform.provider.iam.record import require_managed
-from rucket_platform.provider.known_keys import existing_keys, known_keys, report_unmanaged
+from rucket_platform.provider.known_keys import (
+    existing_keys,
+    known_keys,
+    report_unmanaged,
+    surplus_keys,
+)
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import IAM_PATH
@@ -117,8 +122,9 @@ class IamUserKind:
             keys = self._known_keys(state, inputs, record)
             if len(keys) < count:
                 report_unmanaged(resource_id, keys, record.access_key_ids)
-            while len(keys) > count:
-                iam.delete_access_key(resource_id, keys.pop(0)["access_key_id"])
+            for key in surplus_keys(keys, count, lambda: self._saved_keys(inputs)):
+                iam.delete_access_key(resource_id, key["access_key_id"])
+                keys.remove(key)
             keys += [asdict(iam.create_access_key(resource_id)) for _ in range(count - len(keys))]
         return {**inputs, "user_id": record.user_id, "access_keys": keys}
 

@@ -189,10 +189,11 @@ class _RegionPlanner:
         own += [key for key in existing if key not in (*own, *foreign)]
         oldest = own[: max(0, len(own) - declaration.key_count)]
         surplus = [key for key in oldest if key in entry.key_ids]
-        self._revoke(entry, surplus)
-        is_reverted = entry.foreign_key_ids is not None and declaration.key_count == entry.key_count
-        if surplus and is_reverted:
-            self._refuse_unfinished_rotation(entry, surplus, own[entry.key_count :])
+        if entry.foreign_key_ids is None or declaration.key_count != entry.key_count:
+            self._revoke(entry, surplus)
+        elif surplus and (saved := [it for it in own[entry.key_count :] if it in entry.key_ids]):
+            # If the new key was never saved, the user's resource deletes it instead.
+            self._refuse_unfinished_rotation(entry, surplus, saved)
         if not foreign:
             return
         subject = f"{_sentence(entry)}{self._where} has {_keys(foreign)}"

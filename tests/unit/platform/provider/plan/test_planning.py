@@ -7,6 +7,7 @@ import pytest
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.guards.region_layout import RegionLayout
+from rucket_platform.provider.known_keys import surplus_keys
 from rucket_platform.provider.plan import storage
 from rucket_platform.provider.plan.declarations import first_ledger
 from rucket_platform.provider.plan.ledger import (
@@ -158,9 +159,15 @@ def test_the_revert_of_a_failed_rotation_does_not_delete_the_key_in_use():
     failed = situation([APP], [replace(APP, key_count=2)], [(APP, Found(key_ids=("OLD",)))])
     (pending,) = with_intent(failed, "eu")["eu"].entries
 
-    reverted = situation([pending], [APP], [(APP, Found(key_ids=("OLD", "NEW")))])
+    both = [(APP, Found(key_ids=("OLD", "NEW")))]
+    saved = replace(pending, key_ids=("OLD", "NEW"))
+    old, new = ({"access_key_id": name} for name in saved.key_ids)
 
-    assert refusal(reverted).endswith("--user-name App --access-key-id NEW")
+    assert refusal(situation([saved], [APP], both)).endswith("App --access-key-id NEW")
+    assert steps(situation([pending], [APP], both)) == []
+    assert surplus_keys([old, new], 1, lambda: [old]) == [new]
+    assert surplus_keys([old, new], 1, lambda: [old, new]) == [old]
+    assert surplus_keys([old, new], 1, list) == [old]
     assert steps(situation([pending], [APP], [(APP, Found(key_ids=("OLD",)))])) == []
 
 

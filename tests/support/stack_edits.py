@@ -293,6 +293,9 @@ class Editor:
             )
             for things, new in ((old.buckets, spec.buckets), (old.users, spec.users))
         )
+        loses_user |= any(
+            region in spec.regions and name not in spec.users for region, name in self._keys
+        )
         has_orphan = self._variables or {*old.regions} - {*spec.regions}
         has_replica = any(
             region not in old.holders(old.buckets.get(bucket))

@@ -186,19 +186,18 @@ class _RegionPlanner:
         existing = entry.key_ids if found is None else found.key_ids
         foreign = foreign_keys(entry, existing)
         own = [key for key in entry.key_ids if key in existing]
-        own += [key for key in existing if key not in (*own, *foreign)]
-        oldest = own[: max(0, len(own) - declaration.key_count)]
-        surplus = [key for key in oldest if key in entry.key_ids]
+        # A key that this `up` has added displaces no other key, because no preview could show that.
+        surplus = own[: max(0, len(own) - declaration.key_count)]
         if entry.foreign_key_ids is None or declaration.key_count != entry.key_count:
             self._revoke(entry, surplus)
-        elif surplus and (saved := [it for it in own[entry.key_count :] if it in entry.key_ids]):
+        elif surplus:
             # If the new key was never saved, the user's resource deletes it instead.
-            self._refuse_unfinished_rotation(entry, surplus, saved)
+            self._refuse_unfinished_rotation(entry, surplus, own[entry.key_count :])
         if not foreign:
             return
         subject = f"{_sentence(entry)}{self._where} has {_keys(foreign)}"
         is_full = entry.kind is Kind.USER and declaration.key_count + len(foreign) > _IAM_KEYS_MAX
-        if is_full and len(own) < declaration.key_count:
+        if is_full and len(existing) - len(foreign) < declaration.key_count:
             self._plan.refusals.append(
                 f"{subject}, which the stack did not create, so there is no room for another key. "
                 f"Lower `access_keys`, or run: {_key_commands(entry, foreign)}"

@@ -451,6 +451,8 @@ class RegionProviderArgs:
     Attributes:
         other_endpoints: The endpoints of the region's other nodes, separated by spaces.
         authority: The region's CA certificate, or None for the public CAs.
+        declared_elsewhere: Contents outside a `Deployment` that a deletion only forgets, such as
+            `Bucket/photos`, separated by spaces.
     """
 
     endpoint: pulumi.Input[str]
@@ -459,6 +461,7 @@ class RegionProviderArgs:
     secret_access_key: pulumi.Input[str]
     other_endpoints: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
+    declared_elsewhere: str | None = None
 
 
 class RegionProvider(pulumi.ProviderResource):

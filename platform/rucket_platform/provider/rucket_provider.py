@@ -12,6 +12,7 @@ import logging
 from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING
+from urllib.parse import quote
 
 from pulumi.provider.experimental.provider import (
     CheckFailure,
@@ -156,6 +157,7 @@ class RucketProvider(Provider):
         self._connection: Connection | None = None
         self._guard = DataGuard(HelmReleases())
         self._planner = Planner(HelmReleases())
+        self._declared_elsewhere: list[str] = []
         self._kinds = _by_token(_kinds(substrate, self._guard, self._planner, None))
         # The resources that the program still declares. `pulumi up --replace` creates first,
         # which adopts the existing resource. It then deletes the old record with the same ID, in
@@ -178,6 +180,7 @@ class RucketProvider(Provider):
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
         """Bind this instance to a region if the configuration specifies an endpoint."""
         args = from_engine(request.args)
+        self._declared_elsewhere = str(args.get("declared_elsewhere") or "").split()
         given = [key for key in _CONNECTION_KEYS if args.get(key) is not None]
         if given and not is_unknown(args):
             missing = [key for key in _CONNECTION_KEYS if key not in given]
@@ -318,6 +321,9 @@ class RucketProvider(Provider):
                 _refuse_if_targeted("delete")
             _report_unplanned(kind.token, request.resource_id, state)
             return
+        if _content_name(kind.token, request.resource_id) in self._declared_elsewhere:
+            _logger.warning("%s was kept, because another region declares it.", request.resource_id)
+            return
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
         stack, project = _stack_and_project(request.urn)
@@ -406,6 +412,13 @@ def _placement(kind: ResourceKind, values: Properties) -> Placement | None:
     if kind.token in _SERVICE_DIRECTORIES:
         return Placement.of_service(str(_SERVICE_DIRECTORIES[kind.token]), values)
     return None
+
+
+def _content_name(token: str, resource_id: str) -> str:
+    """Return the name by which the setting `declared_elsewhere` protects a resource."""
+    name = token.rpartition(":")[2]
+    owner = {"UserKeys": "User", "BucketRouting": "Bucket"}.get(name, name)
+    return f"{owner}/{quote(resource_id)}"
 
 
 def _is_planned(kind: ResourceKind, urn: str) -> bool:

@@ -77,7 +77,7 @@ _TYPES: dict[str, dict[str, object]] = {
 def schema(kinds: Iterable[ResourceKind]) -> str:
     """Return the schema as JSON."""
     texts = ("endpoint", "other_endpoints", "s3_region", "access_key_id", "authority")
-    connection = dict.fromkeys(texts, _TEXT)
+    connection = dict.fromkeys((*texts, "declared_elsewhere"), _TEXT)
     connection["secret_access_key"] = {"type": "string", "secret": True}  # type: ignore[dict-item]
     return json.dumps(
         {

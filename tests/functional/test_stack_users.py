@@ -65,12 +65,14 @@ def test_a_refresh_finds_a_changed_policy_and_a_deleted_key(connection, iam, inp
     assert effects == {"policy": Effect.UPDATE, "key_count": Effect.UPDATE}
 
 
-def test_a_repeated_create_leaves_no_unknown_key(connection, iam, inputs):
-    IamUserKind(connection).create(inputs)
+def test_a_create_keeps_and_reports_a_key_that_it_does_not_know(connection, iam, inputs, caplog):
+    _, lost_state = IamUserKind(connection).create(inputs)
 
     name, state = IamUserKind(connection).create(inputs)
 
-    assert iam.find_user(name).access_key_ids == (state["access_keys"][0]["access_key_id"],)
+    unknown, new = (each["access_keys"][0]["access_key_id"] for each in (lost_state, state))
+    assert {*iam.find_user(name).access_key_ids} == {unknown, new}
+    assert f"does not manage: {unknown}." in caplog.text
 
 
 def test_a_user_that_no_stack_created_is_left_alone(connection, iam, inputs):

@@ -30,7 +30,7 @@ def copy_backlog(source: AdminClient, destination: AdminClient, link: CopyLink) 
     Raises:
         PlatformError: The source does not report the progress of the copy.
     """
-    targets = source.document(f"/_admin/v1/replication/{link.bucket}")["targets"]
+    targets = source.bucket_replication(link.bucket)["targets"]
     progress = next((each for each in targets if each["target"] == link.target), None)
     if progress is None:
         return ""

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.provider.guards.region_layout import RegionLayout
     from rucket_platform.provider.plan.ledger import Ledger
+    from rucket_platform.provider.plan.planning import Removal
     from rucket_platform.provider.properties import Properties
     from rucket_platform.substrates.helm_releases import HelmReleases
 
@@ -215,12 +216,16 @@ class Planner:
         storage.erase_saved_keys(each for each in self._removed if each.replicas)
 
     def _unannounced_erasures(self, plan: Plan) -> list[str]:
-        announced = {it.entry.name for it in self._plan.removals if it.action is Action.ERASE}
+        def place(step: Removal) -> tuple[str, str]:
+            # Independent regions can have different buckets with one name.
+            return "" if self._checked().replicates else step.region, step.entry.name
+
+        announced = {place(it) for it in self._plan.removals if it.action is Action.ERASE}
         return [
             f"The plan did not include this step: {step}. Review `{command('preview')}`, and run "
             "`up` again."
             for step in plan.removals
-            if step.action is Action.ERASE and step.entry.name not in announced
+            if step.action is Action.ERASE and place(step) not in announced
         ]
 
     def _checked(self) -> Situation:
@@ -239,10 +244,12 @@ def _observed(
     contents, problems = {}, {}
     for name, admin in admins.items():
         # It is not known yet whether the region shares its contents.
-        parts = situation.ledger.items()
-        recorded = [it for key, part in parts for it in part.entries if key == name or it.is_shared]
-        if situation.replicates:
-            recorded = [it for _, part in parts for it in part.entries]
+        recorded = [
+            entry
+            for region, part in situation.ledger.items()
+            for entry in part.entries
+            if situation.replicates or entry.is_shared or region == name
+        ]
         entries = combined((*recorded, *situation.declared[name], *situation.revoked(name)))
         declared = (
             situation.declared_anywhere if situation.replicates else situation.declared_in[name]

@@ -28,7 +28,9 @@ APP = Entry(Kind.USER, "App", ("eu",), key_count=1, key_ids=("OLD",))
 FULL = Found(2, 10, has_versions=True)
 
 
-def situation(recorded, declared, found, **more):
+def situation(recorded, declared, found, declared_elsewhere=None, **more):
+    if declared_elsewhere is not None:
+        more["declared"] = {"eu": declared, "us": declared_elsewhere}
     contents = {"eu": Contents({entry.thing: each for entry, each in found})}
     ledger = {"eu": RegionLedger(1, tuple(recorded))}
     return replace(Situation(ledger, {"eu": declared}, replicates=False, contents=contents), **more)
@@ -195,3 +197,20 @@ def test_a_grant_that_a_restore_has_revived_is_reported():
     ]
     assert not make_plan(replace(removed, ledger=ledger, declared={"eu": [role, public]})).notes
     assert not make_plan(replace(situation([], [PHOTOS], [(PHOTOS, FULL)]), ledger=ledger)).notes
+
+
+@pytest.mark.parametrize("on_removal", [OnRemoval.DELETE, OnRemoval.ERASE])
+def test_a_moved_bucket_is_erased_only_if_its_new_declaration_has_force_destroy(on_removal):
+    moved = replace(PHOTOS, origins=("us",), on_removal=on_removal)
+    plan = make_plan(situation([PHOTOS], [], [(PHOTOS, FULL)], declared_elsewhere=[moved]))
+
+    is_erased = on_removal is OnRemoval.ERASE
+    assert (bool(plan.removals), bool(plan.refusals)) == (is_erased, not is_erased)
+
+
+def test_force_destroy_in_one_region_does_not_erase_a_namesake():
+    plain = replace(PHOTOS, on_removal=OnRemoval.DELETE)
+    found = situation([plain], [], [(plain, FULL)], declared_elsewhere=[])
+    ledger = {**found.ledger, "us": RegionLedger(1, (replace(PHOTOS, origins=("us",)),))}
+
+    assert "In region eu, bucket photos is not empty" in refusal(replace(found, ledger=ledger))

@@ -249,6 +249,9 @@ class NoSuchUpload(S3Error): ...
 class NoSuchVersion(S3Error): ...
 
 
+class OperationAborted(S3Error): ...
+
+
 class OperationNotImplemented(S3Error):
     """S3's ``NotImplemented``, under a name that doesn't shadow the builtin."""
 

@@ -74,4 +74,6 @@ PERMISSION_STATUS_VERSION: Final = 8  # A restriction lane stores its peer's pen
 EVENT_LOSSES_VERSION: Final = 8  # The index records when the event stream last lost events.
 SLOTS_VERSION: Final = 8  # A node may hold several fragments of a blob, each on another disk.
 
+ABAC_VERSION: Final = 9  # All nodes obey a bucket's ABAC switch.
+CHECKED_SETTINGS_VERSION: Final = 9  # A bucket's new document carries the documents that it saw.
 GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regions.

@@ -37,6 +37,15 @@ def regions_without_guarantees(snapshot: Snapshot, regions: Iterable[str]) -> li
     ]
 
 
+def regions_behind(snapshot: Snapshot, regions: Iterable[str], version: int) -> list[str]:
+    """Returns the regions that have reported a cluster version below `version`."""
+    return [
+        name
+        for name in regions
+        if 0 < PEER_VERSION.read(snapshot, REGION_STREAM_PREFIX + name) < version
+    ]
+
+
 def are_guarantees_in_force(snapshot: Snapshot, other_regions: Collection[str]) -> bool:
     """Returns whether there are other regions, and all regions follow the current rules.
 

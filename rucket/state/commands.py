@@ -371,7 +371,8 @@ class RewrapDataKey(Record, frozen=True, tag=14):
 class PutBucketConfiguration(Record, frozen=True, tag=15):
     """Sets a bucket's configuration document, or deletes it if `document` is None.
 
-    `configuration` is a key of `BucketInfo.configurations`.
+    `configuration` is a key of `BucketInfo.configurations`. `seen` has the `document_digest` of
+    each document that the request was checked against. The outcome is `Conflicted` if one differs.
     """
 
     commit_id: Id
@@ -381,6 +382,7 @@ class PutBucketConfiguration(Record, frozen=True, tag=15):
     document: bytes | None = None
     region: str = ""
     dependencies: Dependencies | None = None
+    seen: tuple[tuple[str, bytes], ...] = ()
 
 
 class PutBucketVersioning(Record, frozen=True, tag=16):

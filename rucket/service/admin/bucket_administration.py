@@ -16,7 +16,6 @@ from rucket.model.buckets.configurations import (
 from rucket.model.errors import InvalidRequest
 from rucket.model.feature_versions import (
     BUCKET_TRANSFER_VERSION,
-    COMPATIBILITY_VERSION,
     IGNORED_ACLS_VERSION,
 )
 from rucket.model.records import BucketStatistics
@@ -34,6 +33,7 @@ from rucket.service.identity.user_administration import get_user
 from rucket.service.identity.users import user_name_of
 from rucket.service.node_versions import require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.commands import GiveBucket
 from rucket.state.rows import BUCKET, find_statistics
 
@@ -135,10 +135,14 @@ async def ignore_acls(context: ServiceContext, name: str) -> BucketView:
         NoSuchBucket: The bucket does not exist.
         InvalidRequest: The cluster version is too old.
     """
-    with context.index.snapshot() as snapshot:
-        bucket = existing_bucket(snapshot, name)
-        require_version(snapshot, IGNORED_ACLS_VERSION)
-    await put_configuration(context, bucket, OWNERSHIP, encode_configuration(ACLS_IGNORED))
+
+    async def store() -> None:
+        with context.index.snapshot() as snapshot:
+            bucket = existing_bucket(snapshot, name)
+            require_version(snapshot, IGNORED_ACLS_VERSION)
+        await put_configuration(context, bucket, OWNERSHIP, encode_configuration(ACLS_IGNORED))
+
+    await retry_if_overtaken(store)
     with context.index.snapshot() as snapshot:
         return _view(context, snapshot, existing_bucket(snapshot, name))
 
@@ -152,5 +156,4 @@ async def set_compatibility(
         NoSuchBucket: The bucket has been deleted.
         InvalidRequest: The cluster version is too old.
     """
-    context.index.read(lambda snapshot: require_version(snapshot, COMPATIBILITY_VERSION))
     await put_configuration(context, bucket, COMPATIBILITY, encode_configuration(behaviors))

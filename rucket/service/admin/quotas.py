@@ -9,11 +9,9 @@ import msgspec
 from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
 from rucket.model.errors import InvalidArgument
-from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.node_versions import await_startup_version, require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.state.commands import ClearLeftovers
 from rucket.state.quotas import usage_of
@@ -112,10 +110,7 @@ async def set_quota(
             raise InvalidArgument(
                 f"The value {limit} is invalid for {name}. It must be between 0 and {LIMIT_MAX}."
             )
-    await await_startup_version(context)
-    with context.index.snapshot() as snapshot:
-        bucket = existing_bucket(snapshot, bucket_name)
-        require_version(snapshot, QUOTAS_VERSION)
+    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
     quota = BucketQuota(max_bytes, max_objects)
     document = None if quota == BucketQuota() else encode_configuration(quota)
     await put_configuration(context, bucket, QUOTA, document)

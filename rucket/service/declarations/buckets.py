@@ -34,6 +34,7 @@ from rucket.service.s3.new_objects import (
     NO_ACL,
     configurations_of_new_bucket,
 )
+from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
 from rucket.state.rows import find_bucket
@@ -69,7 +70,7 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
         elif reason := _blocking_reason(bucket, declared, name):
             review.differences.append(reason)
         else:
-            put = partial(put_configuration, context, bucket, name, document)
+            put = partial(_add_document, context, bucket, name, document)
             review.steps.append(Step(f"the {name} configuration", put))
     # A missing grant may have been revoked, so the ACL of an existing bucket is never changed.
     if declared.acl is not None and _stored_grants(bucket) != set(
@@ -77,6 +78,19 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
     ):
         review.differences.append("The bucket's ACL does not match the declaration.")
     return review
+
+
+async def _add_document(
+    context: ServiceContext, reviewed: BucketInfo, name: str, document: bytes
+) -> None:
+    """Stores a document in a bucket that the earlier steps may have changed."""
+
+    async def store() -> None:
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, reviewed.name))
+        is_same = bucket is not None and bucket.bucket_id == reviewed.bucket_id
+        await put_configuration(context, bucket if bucket and is_same else reviewed, name, document)
+
+    await retry_if_overtaken(store)
 
 
 def _are_equal(name: str, stored: bytes | None, declared: bytes) -> bool:
@@ -116,6 +130,7 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     """Creates the bucket and its configuration in one command, so that a crash cannot leave a
     bucket without its lock or policy.
     """
+    await require_support(context, declared.documents)
     uses_aws_defaults = context.settings.uses_aws_bucket_defaults
     ownership = "ObjectWriter" if uses_aws_defaults and declared.has_grants else ""
     defaults = configurations_of_new_bucket(

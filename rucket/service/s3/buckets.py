@@ -26,6 +26,7 @@ from rucket.model.errors import (
     IllegalLocationConstraintException,
     InvalidBucketOwnerAWSAccountID,
     NoSuchBucket,
+    OperationAborted,
 )
 from rucket.model.names import check_bucket_name
 from rucket.policy.access_control_list import stored_acl
@@ -45,6 +46,7 @@ from rucket.service.s3.declared_buckets import (
 )
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
 from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.service.s3.setting_rules import require_support, seen_documents
 from rucket.state.access.access_effects import may_replace_stricter
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
@@ -55,6 +57,7 @@ from rucket.state.commands import (
     PutEntities,
 )
 from rucket.state.grants.lost_grants import document_timestamps, has_lost_grant
+from rucket.state.outcomes import Conflicted
 from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state
@@ -260,19 +263,29 @@ async def put_configuration(
     Raises:
         NoSuchBucket: The bucket has been deleted.
         InvalidBucketState: The configuration cannot be deleted, because it is declared.
+        InvalidRequest: An upgrade has not been finalized.
+        OperationAborted: A document that the request was checked against differs from the one in
+            `bucket`. See `retry_if_overtaken`.
     """
     if document is None:
         check_configuration_removal(context.settings, bucket, configuration)
+    else:
+        await require_support(context, [configuration])
     command = PutBucketConfiguration(
         commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         bucket_name=bucket.name,
         configuration=configuration,
         document=document,
+        seen=context.index.read(lambda rows: seen_documents(rows, bucket, configuration)),
     )
     chosen = context.index.read(lambda rows: _command_to_commit(context, rows, command))
-    if chosen is not None:
-        committed(await context.commits.commit(chosen))
+    if chosen is None:
+        return
+    outcome = await context.commits.commit(chosen)
+    if isinstance(outcome, Conflicted):
+        raise OperationAborted
+    committed(outcome)
 
 
 async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:

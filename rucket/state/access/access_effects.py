@@ -7,17 +7,14 @@ only revocations ahead of object data (`rucket.service.geo.permissions.early_cha
 
 from __future__ import annotations
 
-import enum
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.access_effect import AccessEffect
+from rucket.model.bucket_settings import BUCKET_SETTINGS
 from rucket.model.buckets import configurations as documents
-from rucket.model.buckets.compatibility import COMPATIBILITY
-from rucket.model.buckets.notifications import NOTIFICATION
-from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.replication import REPLICATION
-from rucket.model.objects.imports import IMPORT
 from rucket.policy.access_control_list import stored_acl
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials import service_keys, session_kinds
@@ -32,32 +29,6 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity
     from rucket.model.records import BucketInfo, ObjectMetadata, User
     from rucket.ports.index import Snapshot
-
-
-@enum.unique
-class AccessEffect(enum.Enum):
-    """The effect of writing and deleting a setting."""
-
-    NONE = enum.auto()
-    """No change gives access to anything."""
-
-    REVOCATION = enum.auto()
-    """Setting the value only restricts. Clearing the value grants."""
-
-    CREDENTIAL = enum.auto()
-    """Setting the value grants. Deleting the value only restricts."""
-
-    PERMISSION = enum.auto()
-    """Any change may grant, because even a deletion can lift a Deny. A deletion revokes."""
-
-    LIMIT = enum.auto()
-    """Any change may grant, because a new limit can be wider. Setting the value revokes."""
-
-    CONDITION = enum.auto()
-    """Any change may both grant and restrict, depending on the policies."""
-
-    EXPIRY = enum.auto()
-    """A new value may delete objects. The lifecycle job itself waits for the earlier changes."""
 
 
 _PROPERTIES: Final = service_keys.PROPERTIES
@@ -97,23 +68,7 @@ ENTITY_EFFECTS: Final = {
 }
 """The effect of each entity kind, by number. Users and service keys are credentials."""
 
-DOCUMENT_EFFECTS: Final = {
-    documents.POLICY: AccessEffect.PERMISSION,
-    documents.ACL: AccessEffect.PERMISSION,
-    documents.PUBLIC_ACCESS_BLOCK: AccessEffect.LIMIT,
-    documents.OWNERSHIP: AccessEffect.CONDITION,
-    documents.TAGGING: AccessEffect.CONDITION,
-    documents.ABAC: AccessEffect.CONDITION,
-    documents.LIFECYCLE: AccessEffect.EXPIRY,
-    **dict.fromkeys(
-        (
-            documents.OBJECT_LOCK,  # It cannot be disabled, and its default spares old versions.
-            *(documents.CORS, documents.LOGGING, documents.PLACEMENT, documents.WEBSITE),
-            *(COMPATIBILITY, IMPORT, NOTIFICATION, QUOTA, REPLICATION, "encryption"),
-        ),
-        AccessEffect.NONE,
-    ),
-}
+DOCUMENT_EFFECTS: Final = {name: setting.effect for name, setting in BUCKET_SETTINGS.items()}
 """The effect of each document in `BucketInfo.configurations`."""
 
 ATTRIBUTE_EFFECTS: Final = {

@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.replication import REPLICATION
 from rucket.state.access.access_effects import (
     DOCUMENT_EFFECTS,
     ENTITY_EFFECTS,
     ORDERED_DOCUMENTS,
-    AccessEffect,
     revokes,
     revokes_document,
 )

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.access_effect import AccessEffect
 from rucket.model.entities import Entity
 from rucket.model.messages.region_messages import SentAccessKey, SentEntity, SentUser
 from rucket.model.setting_requests import SettingRequest
 from rucket.ports.index import Table
-from rucket.state.access.access_effects import ENTITY_EFFECTS, ORDERED_DOCUMENTS, AccessEffect
+from rucket.state.access.access_effects import ENTITY_EFFECTS, ORDERED_DOCUMENTS
 from rucket.state.access.repetitions import is_same_value
 from rucket.state.commands import PutAccessKey, PutBucketConfiguration, PutBucketVersioning
 from rucket.state.credentials.service_keys import PROPERTIES

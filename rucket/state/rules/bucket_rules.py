@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -14,7 +15,7 @@ from rucket.model.records import BucketInfo, BucketStatistics
 from rucket.ports.index import Table
 from rucket.state.buckets.import_access import sync_import_flag
 from rucket.state.buckets.quota_counters import sync_quota_counters
-from rucket.state.outcomes import Committed, Outcome, Rejected
+from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.regions.registers import RegisterKind, delete_bucket_registers, record_change
 from rucket.state.rows import (
     BUCKET,
@@ -103,6 +104,12 @@ def remove_empty_bucket(bucket: BucketInfo, transaction: Transaction, removal: R
     delete_statistics(transaction, bucket.bucket_id)
 
 
+def document_digest(bucket: BucketInfo, name: str) -> bytes:
+    """Returns a digest of one of a bucket's documents, which is empty if the bucket has none."""
+    document = bucket.configurations.get(name)
+    return b"" if document is None else hashlib.sha256(document).digest()
+
+
 def put_configuration(
     command: PutBucketConfiguration, hlc: int, transaction: Transaction
 ) -> Outcome:
@@ -110,6 +117,8 @@ def put_configuration(
     bucket = find_bucket(transaction, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return no_such_bucket()
+    if any(document_digest(bucket, name) != digest for name, digest in command.seen):
+        return Conflicted()
     configurations = dict(bucket.configurations)
     configurations.pop(command.configuration, None)
     if command.document is not None:

@@ -13,6 +13,7 @@ from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.service.s3.versions import change_object
 from rucket.state.access.access_effects import grants_to_others
 from rucket.state.commands import ObjectChanges
@@ -47,8 +48,13 @@ async def put_bucket_acl(request: S3Request, context: ServiceContext) -> S3Respo
     """Replaces the ACL of a bucket."""
     bucket = bucket_of(context, request, "PutBucketAcl")
     requested = await _requested_acl(request, context, bucket.owner_id)
-    document = make_acl(bucket, bucket.owner_id, requested)
-    await buckets.put_configuration(context, bucket, ACL, document)
+
+    async def store() -> None:
+        bucket = bucket_of(context, request, "PutBucketAcl")
+        document = make_acl(bucket, bucket.owner_id, requested)
+        await buckets.put_configuration(context, bucket, ACL, document)
+
+    await retry_if_overtaken(store)
     return S3Response()
 
 

@@ -18,6 +18,7 @@ from rucket.model.buckets.configurations import (
 )
 from rucket.model.errors import OperationNotImplemented
 from rucket.service.s3 import buckets
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import Operation, S3Request, S3Response, xml_response
@@ -83,16 +84,20 @@ class BucketDocument(Generic[T]):
         """Sets the bucket's configuration. For some kinds of configuration, S3 has no DELETE
         operation, so an empty document removes the configuration.
         """
-        bucket = bucket_of(context, request, f"Put{self.operation}")
+        bucket_of(context, request, f"Put{self.operation}")
         body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
         requested = read_configuration(body, self.root, self.kind)
+        await retry_if_overtaken(lambda: self._store(request, context, requested))
+        return S3Response()
+
+    async def _store(self, request: S3Request, context: ServiceContext, requested: T) -> None:
+        bucket = bucket_of(context, request, f"Put{self.operation}")
         configuration = self.check(requested, bucket, context)
         if self.authorize is not None:
             await self.authorize(request, context, bucket, requested)
         is_empty = configuration == BucketLoggingStatus()
         stored = None if is_empty else encode_configuration(configuration)
         await buckets.put_configuration(context, bucket, self.name, stored)
-        return S3Response()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +141,11 @@ def delete_configuration(operation_name: str, name: str) -> Operation:
     """
 
     async def operation(request: S3Request, context: ServiceContext) -> S3Response:
-        bucket = bucket_of(context, request, operation_name)
-        await buckets.delete_configuration(context, bucket, name)
+        await retry_if_overtaken(
+            lambda: buckets.delete_configuration(
+                context, bucket_of(context, request, operation_name), name
+            )
+        )
         return S3Response(_NO_CONTENT)
 
     return operation

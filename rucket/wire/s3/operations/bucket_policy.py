@@ -25,6 +25,7 @@ from rucket.policy.bucket_policy import (
 )
 from rucket.service.authorization.acl_modes import is_public
 from rucket.service.s3 import buckets
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
 from rucket.wire.s3.objects import mc_anonymous
 from rucket.wire.s3.objects.object_request import bucket_of
@@ -58,19 +59,29 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
     policy = check_policy(document, bucket.name)
     check_keys_for_version(policy, context.index.read(cluster_version))
-    block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
-    if policy.is_public and block is not None and block.block_public_policy:
-        raise AccessDenied(
-            "Public policies are not allowed, because BlockPublicPolicy is enabled on this bucket."
-        )
-    await buckets.put_configuration(context, bucket, POLICY, document)
+
+    async def store() -> None:
+        bucket = bucket_of(context, request, "PutBucketPolicy")
+        block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
+        if policy.is_public and block is not None and block.block_public_policy:
+            raise AccessDenied(
+                "Public policies are not allowed, because BlockPublicPolicy is enabled on this "
+                "bucket."
+            )
+        await buckets.put_configuration(context, bucket, POLICY, document)
+
+    await retry_if_overtaken(store)
     return S3Response(_NO_CONTENT)
 
 
 async def delete_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes the policy. Deleting a missing policy succeeds."""
     bucket = bucket_of(context, request, "DeleteBucketPolicy")
-    await buckets.delete_configuration(context, bucket, POLICY)
+    await retry_if_overtaken(
+        lambda: buckets.delete_configuration(
+            context, bucket_of(context, request, "DeleteBucketPolicy"), POLICY
+        )
+    )
     if mc_anonymous.misses_public_acl(request, bucket):
         await mc_anonymous.ignore_public_acls(request, context)
     return S3Response(_NO_CONTENT)

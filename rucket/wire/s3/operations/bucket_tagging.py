@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.buckets.configurations import (
     ABAC,
     AbacStatus,
+    Tag,
     Tagging,
     abac_status,
     bucket_tagging,
@@ -17,6 +18,7 @@ from rucket.model.buckets.configurations import (
 )
 from rucket.model.errors import BadRequest, NoSuchTagSet
 from rucket.service.s3 import buckets
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
@@ -28,7 +30,6 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
 
 _TAGGING_ROOT: Final = "Tagging"
@@ -50,26 +51,26 @@ async def put_bucket_tagging(request: S3Request, context: ServiceContext) -> S3R
     body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     tags = read_configuration(body, _TAGGING_ROOT, Tagging).tag_set.tag
     check_tags(tags, BUCKET_TAGS_MAX)
-    # The switch may have changed while the body arrived.
-    bucket = _without_abac(bucket_of(context, request, "PutBucketTagging"))
-    await buckets.put_tags(context, bucket, tags)
+    await retry_if_overtaken(lambda: _replace_tags(request, context, "PutBucketTagging", tags))
     return S3Response() if context.settings.uses_minio_tagging_status else S3Response(_NO_CONTENT)
 
 
 async def delete_bucket_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes the bucket's tags."""
-    bucket = _without_abac(bucket_of(context, request, "DeleteBucketTagging"))
-    await buckets.put_tags(context, bucket, ())
+    await retry_if_overtaken(lambda: _replace_tags(request, context, "DeleteBucketTagging", ()))
     return S3Response(_NO_CONTENT)
 
 
-def _without_abac(bucket: BucketInfo) -> BucketInfo:
+async def _replace_tags(
+    request: S3Request, context: ServiceContext, operation: str, tags: tuple[Tag, ...]
+) -> None:
+    bucket = bucket_of(context, request, operation)
     if abac_status(bucket) == "Enabled":
         raise BadRequest(
             "This bucket has attribute-based access control (ABAC) enabled. Change its tags with "
             "TagResource and UntagResource."
         )
-    return bucket
+    await buckets.put_tags(context, bucket, tags)
 
 
 async def get_bucket_abac(request: S3Request, context: ServiceContext) -> S3Response:

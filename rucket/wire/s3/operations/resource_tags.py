@@ -16,6 +16,7 @@ from rucket.model.buckets.configurations import (
 )
 from rucket.model.errors import S3Error
 from rucket.service.s3 import buckets
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
@@ -61,8 +62,12 @@ async def tag_resource(request: S3Request, context: ServiceContext) -> S3Respons
         bucket_of(context, request, "TagResource")  # Authorization errors take precedence.
         raise
     access = operation_access(request, "TagResource").with_values(tag_values(new_tags))
-    bucket = buckets.head_bucket(context, access, request.bucket or "")
-    await _replace(context, bucket, {**_tags(bucket), **check_tags(new_tags, BUCKET_TAGS_MAX)})
+
+    async def add() -> None:
+        bucket = buckets.head_bucket(context, access, request.bucket or "")
+        await _replace(context, bucket, {**_tags(bucket), **check_tags(new_tags, BUCKET_TAGS_MAX)})
+
+    await retry_if_overtaken(add)
     return S3Response(_NO_CONTENT)
 
 
@@ -72,9 +77,13 @@ async def untag_resource(request: S3Request, context: ServiceContext) -> S3Respo
     access = operation_access(request, "UntagResource").with_values(
         {"aws:TagKeys": sorted(keys_to_remove)}
     )
-    bucket = buckets.head_bucket(context, access, request.bucket or "")
-    remaining = {key: value for key, value in _tags(bucket).items() if key not in keys_to_remove}
-    await _replace(context, bucket, remaining)
+
+    async def remove() -> None:
+        bucket = buckets.head_bucket(context, access, request.bucket or "")
+        kept = {key: value for key, value in _tags(bucket).items() if key not in keys_to_remove}
+        await _replace(context, bucket, kept)
+
+    await retry_if_overtaken(remove)
     return S3Response(_NO_CONTENT)
 
 

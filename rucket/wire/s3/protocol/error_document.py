@@ -181,6 +181,10 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.EntityAlreadyExists: "The entity already exists.",
         errors.InvalidBucketState: "The request is not valid with the current state of the bucket.",
         errors.LimitExceeded: "The limit for this kind of entity has been reached.",
+        errors.OperationAborted: (
+            "A conflicting conditional operation is currently in progress against this resource. "
+            "Please try again."
+        ),
         errors.RegionNeedsNode: "The cluster cannot operate without this node.",
         errors.RestoreAlreadyInProgress: "Object restore is already in progress",
         errors.UserAlreadyExists: (

@@ -15,9 +15,13 @@ from rucket.model.buckets.notifications import EVENT_NAMES, NOTIFICATION
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.records import Content
 from rucket.ports.index import Table
-from rucket.service.s3.buckets import put_configuration
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.commands import Attributed, MergeVersion, RaiseClusterVersion
+from rucket.state.commands import (
+    Attributed,
+    MergeVersion,
+    PutBucketConfiguration,
+    RaiseClusterVersion,
+)
 from rucket.state.delivery.notification_streams import (
     saved_rules,
     skip_pending_notifications,
@@ -309,9 +313,8 @@ async def test_rules_from_a_finalized_region_take_effect_with_the_finalization()
     with world.index.transaction() as transaction:
         transaction.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2, "big"))
     await world.configure()
-    await put_configuration(
-        world.gateway, find_bucket(world.index, "photos"), NOTIFICATION, document
-    )
+    photos = find_bucket(world.index, "photos").bucket_id, "photos"
+    await world.commit(PutBucketConfiguration(b"c" * 16, *photos, NOTIFICATION, document))
     await world.put("before")
 
     await world.commit(RaiseClusterVersion(b"r" * 16, 5))

@@ -1,0 +1,61 @@
+"""The table of all documents that clients can store in `BucketInfo.configurations`.
+
+`rucket.service.s3.buckets.put_configuration` stores only the documents that are listed here.
+"""
+
+from typing import Final, NamedTuple
+
+from rucket.model import feature_versions as versions
+from rucket.model.access_effect import AccessEffect
+from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.compatibility import COMPATIBILITY
+from rucket.model.buckets.notifications import NOTIFICATION
+from rucket.model.buckets.quotas import QUOTA
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.objects.imports import IMPORT
+
+
+class BucketSetting(NamedTuple):
+    """The rules for storing one kind of document.
+
+    Attributes:
+        since_version: The first cluster version in which every node obeys the document.
+        effect: Determines how the document is ordered between regions.
+        checked_against: The documents that a request reads to decide whether, or what, it stores.
+            The change is applied only if they have not changed since.
+    """
+
+    since_version: int
+    effect: AccessEffect
+    checked_against: tuple[str, ...] = ()
+
+
+_ALWAYS: Final = 0
+
+BUCKET_SETTINGS: Final = {
+    documents.POLICY: BucketSetting(
+        _ALWAYS, AccessEffect.PERMISSION, (documents.PUBLIC_ACCESS_BLOCK,)
+    ),
+    documents.ACL: BucketSetting(
+        _ALWAYS, AccessEffect.PERMISSION, (documents.PUBLIC_ACCESS_BLOCK, documents.OWNERSHIP)
+    ),
+    documents.PUBLIC_ACCESS_BLOCK: BucketSetting(_ALWAYS, AccessEffect.LIMIT),
+    documents.OWNERSHIP: BucketSetting(_ALWAYS, AccessEffect.CONDITION, (documents.ACL,)),
+    documents.TAGGING: BucketSetting(
+        _ALWAYS, AccessEffect.CONDITION, (documents.ABAC, documents.TAGGING)
+    ),
+    documents.ABAC: BucketSetting(versions.ABAC_VERSION, AccessEffect.CONDITION),
+    documents.LIFECYCLE: BucketSetting(_ALWAYS, AccessEffect.EXPIRY),
+    # Object Lock cannot be disabled, and its default spares old versions.
+    documents.OBJECT_LOCK: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    documents.CORS: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    documents.LOGGING: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    documents.PLACEMENT: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    documents.WEBSITE: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    COMPATIBILITY: BucketSetting(versions.COMPATIBILITY_VERSION, AccessEffect.NONE),
+    IMPORT: BucketSetting(versions.IMPORTS_VERSION, AccessEffect.NONE),
+    NOTIFICATION: BucketSetting(versions.NOTIFICATIONS_VERSION, AccessEffect.NONE),
+    QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE),
+    REPLICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    "encryption": BucketSetting(_ALWAYS, AccessEffect.NONE),
+}

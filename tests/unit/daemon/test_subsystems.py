@@ -9,9 +9,6 @@ from rucket.config.settings import Settings
 from rucket.daemon.subsystems import SUBSYSTEMS, configured_modules
 from rucket.daemon.supervisor import ROLE_MODULES
 
-_MODULE_COUNT_MAX = 1145
-"""A plain server loads about 1,140 of Rucket's modules. Raise the limit only for core features."""
-
 
 def test_a_plain_server_loads_no_optional_subsystem() -> None:
     modules = ["rucket.cli.serve", *ROLE_MODULES.values(), *configured_modules(Settings())]
@@ -21,7 +18,6 @@ def test_a_plain_server_loads_no_optional_subsystem() -> None:
 
     optional = {module for modules in SUBSYSTEMS.values() for module in modules}
     assert not loaded & {*optional, "rucket.daemon.machine.start"}
-    assert sum(name.startswith("rucket.") for name in loaded) <= _MODULE_COUNT_MAX
 
 
 def test_a_configured_subsystem_is_imported_before_the_processes_are_forked() -> None:

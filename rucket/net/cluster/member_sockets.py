@@ -12,7 +12,7 @@ import logging
 import socket
 import ssl
 from collections import defaultdict
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
@@ -60,6 +60,7 @@ Legitimate nodes complete their handshakes long before that happens.
 
 _BACKLOG: Final = 128
 _TLS_HANDSHAKE: Final = b"\x16"
+_BAD_CERTIFICATE_ALERT: Final = bytes([21, 3, 3, 0, 2, 2, 42])  # RFC 8446, sections 5.1 and 6
 _FAULTS: Final = {
     FramingFault.OVERSIZE: Refusal.OVERSIZE_MESSAGE,
     FramingFault.TRUNCATED: Refusal.TRUNCATED_MESSAGE,
@@ -115,14 +116,7 @@ class MemberSockets(MemberTransport):
             cleanup.callback(connection.abort)
             try:
                 async with asyncio.timeout(self.timeout_s):
-                    await asyncio.get_running_loop().create_connection(
-                        lambda: connection,
-                        host,
-                        port,
-                        ssl=self.identity.client,
-                        server_hostname=server_name(member),
-                        ssl_shutdown_timeout=self.timeout_s,
-                    )
+                    await self._connect_tls(connection, member, (host, port))
                     self.set_options(_transport_info(connection, "socket"))
                     await self.handshake(connection, member)
             except (OSError, ConnectionLostError) as error:
@@ -132,6 +126,28 @@ class MemberSockets(MemberTransport):
                 ) from error
             cleanup.pop_all()
         return connection
+
+    async def _connect_tls(
+        self, connection: FramedConnection, member: str, address: Address
+    ) -> None:
+        loop = asyncio.get_running_loop()
+        with socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET) as sock:
+            sock.settimeout(0)
+            await loop.sock_connect(sock, address)
+            try:
+                await loop.create_connection(
+                    lambda: connection,
+                    sock=sock.dup(),
+                    ssl=self.identity.client,
+                    server_hostname=server_name(member),
+                    ssl_shutdown_timeout=self.timeout_s,
+                )
+            except ssl.SSLCertVerificationError:
+                # The event loop discards OpenSSL's alert. Without an alert, the peer cannot
+                # distinguish a rejected certificate from a timeout.
+                with suppress(OSError):
+                    sock.send(_BAD_CERTIFICATE_ALERT)
+                raise
 
     async def handshake(self, connection: FramedConnection, member: str) -> None:
         """Exchanges hellos with a peer and records the peer's versions.
@@ -287,9 +303,9 @@ class MemberListener(Listener):
                 ssl_shutdown_timeout=self._sockets.timeout_s,
             )
             member = peer_name(_transport_info(connection, "ssl_object"))
-        except TimeoutError:
+        except ssl.SSLEOFError:
             raise
-        except OSError as error:
+        except ssl.SSLError as error:  # A lost connection is no evidence of a wrong secret.
             reason = (
                 f"the peer may have a different cluster.secret or peer key: see its log ({error})"
             )

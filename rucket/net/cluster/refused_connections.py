@@ -24,9 +24,8 @@ _logger = logging.getLogger(__name__)
 class Refusal(enum.StrEnum):
     """The reason for refusing a connection. The values are metric labels.
 
-    A peer that rejects this node's certificate disconnects without explanation. `WRONG_SECRET`
-    therefore also covers a peer that expected a different node or has a wrong clock. Only that peer
-    knows the actual cause.
+    A peer that rejects this node's certificate does not send the reason. `WRONG_SECRET` therefore
+    also covers a peer that expected a different node or has a wrong clock.
     """
 
     NO_TLS = "no_tls"

@@ -263,6 +263,34 @@ def test_a_peer_that_gave_up_on_a_frozen_node_is_not_reported_for_its_secret():
     _run(scenario)
 
 
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+def test_only_a_peer_that_rejects_the_certificate_is_reported_for_its_secret(new_loop):
+    async def scenario(region):
+        with closing(await region.listen("a")):
+            region.addresses["b"] = (HOST, 0)
+            hello = ssl.MemoryBIO()
+            tls = MemberIdentity("b", SECRET, SystemClock()).client
+            with pytest.raises(ssl.SSLWantReadError):
+                tls.wrap_bio(
+                    ssl.MemoryBIO(), hello, server_hostname=server_name("a")
+                ).do_handshake()
+            # To the listener, this peer has timed out while one of the two nodes was frozen.
+            reader, writer = await asyncio.open_connection(*region.addresses["a"])
+            writer.write(hello.read())
+            assert await reader.read(1)
+            writer.write_eof()
+            await reader.read()
+            writer.close()
+            with closing(await region.member("b").connect("a")) as connection:
+                assert await _send_request(connection, b"thawed") == [b"b thawed"]
+            assert region.refused_reasons == []
+
+            await _come_with_another_secret(region)
+            await region.until_refused("wrong_secret")
+
+    _run(scenario, new_loop)
+
+
 def test_a_proxy_that_closes_the_connection_is_reported_with_a_reason():
     async def close(reader, writer):
         await reader.read(MIB)

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import Content, Extent, ObjectMetadata, Stream
+    from rucket.ports.clock import Clock
     from rucket.ports.key_service import KeyService
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
@@ -40,6 +41,9 @@ if TYPE_CHECKING:
 
 _STREAM_ID_SIZE_BYTES: Final = 16
 _DATA_KEYS_MAX: Final = 1024
+
+KMS_KEY_LIFETIME_S: Final = 10.0
+"""How long new requests may use a key from the KMS, which may have revoked the key meanwhile."""
 
 
 class Wrapping(NamedTuple):
@@ -53,15 +57,16 @@ class _KeyCaches:
     """The key caches shared by all requests.
 
     Attributes:
-        data_keys: Recently used data keys, by encryption record.
-        kms_keys: Master keys that the KMS has decrypted, by their encrypted form.
+        data_keys: Recently used data keys of SSE-S3 objects, by encryption record.
+        kms_keys: Master keys that the KMS has decrypted, by their encrypted form. Each key comes
+            with the monotonic time at which it expires.
     """
 
     __slots__ = ("data_keys", "kms_keys")
 
     def __init__(self) -> None:
         self.data_keys: OrderedDict[bytes, DataKey] = OrderedDict()
-        self.kms_keys: OrderedDict[bytes, MasterKey] = OrderedDict()
+        self.kms_keys: OrderedDict[bytes, tuple[MasterKey, float]] = OrderedDict()
 
 
 class ObjectEncryption:
@@ -69,9 +74,18 @@ class ObjectEncryption:
 
     Args:
         is_enabled: Whether new objects are encrypted. Requires a key ring.
+        clock: Limits how long keys from the KMS are cached. Without it, every read needs the KMS.
     """
 
-    __slots__ = ("_caches", "_customer_keys", "_ring", "_wrapping", "is_enabled", "key_service")
+    __slots__ = (
+        "_caches",
+        "_clock",
+        "_customer_keys",
+        "_ring",
+        "_wrapping",
+        "is_enabled",
+        "key_service",
+    )
 
     def __init__(
         self,
@@ -79,11 +93,13 @@ class ObjectEncryption:
         *,
         is_enabled: bool = False,
         key_service: KeyService | None = None,
+        clock: Clock | None = None,
     ) -> None:
         assert ring is not None or not is_enabled, "encryption by default requires a master key"
         self._ring = ring
         self.is_enabled = is_enabled
         self.key_service = key_service
+        self._clock = clock
         self._caches = _KeyCaches()
         self._wrapping: Wrapping | None = None
         self._customer_keys: dict[bytes, MasterKey] = {}
@@ -117,7 +133,7 @@ class ObjectEncryption:
         wrapping: Wrapping | None = None,
         keys: tuple[MasterKey, ...] = (),
     ) -> ObjectEncryption:
-        other = ObjectEncryption(self._ring, key_service=self.key_service)
+        other = ObjectEncryption(self._ring, key_service=self.key_service, clock=self._clock)
         other.is_enabled = is_enabled
         other._caches = self._caches
         other._wrapping = wrapping
@@ -134,7 +150,11 @@ class ObjectEncryption:
         if record is None or record in self._caches.data_keys:
             return
         found = decode_encryption_record(record)
-        if found.method != SSE_KMS or found.sealed_key in self._caches.kms_keys:
+        if found.method != SSE_KMS:
+            return
+        cached = self._caches.kms_keys.get(found.sealed_key)
+        if cached and self._clock is not None and self._clock.monotonic_s() < cached[1]:
+            self._caches.kms_keys.move_to_end(found.sealed_key)  # The request is about to use it.
             return
         if self.key_service is None:
             raise KMSNotFoundException(f"Key '{found.kms_key_id}' does not exist")
@@ -145,7 +165,9 @@ class ObjectEncryption:
 
     def cache_kms_key(self, sealed_key: bytes, key: MasterKey) -> None:
         """Caches a master key from the KMS, to avoid another KMS request."""
-        self._caches.kms_keys[sealed_key] = key
+        expires_s = 0.0 if self._clock is None else self._clock.monotonic_s() + KMS_KEY_LIFETIME_S
+        self._caches.kms_keys[sealed_key] = key, expires_s
+        self._caches.kms_keys.move_to_end(sealed_key)
         if len(self._caches.kms_keys) > _DATA_KEYS_MAX:
             self._caches.kms_keys.popitem(last=False)
 
@@ -253,6 +275,7 @@ class ObjectEncryption:
         """Returns the data key of a record, using the cache.
 
         SSE-C data keys are never cached, because only requests with the customer key may use them.
+        Neither are SSE-KMS data keys, because `load_key` must notice when their master key expires.
         """
         data_key = self._caches.data_keys.get(record)
         if data_key is not None:
@@ -270,14 +293,13 @@ class ObjectEncryption:
             opened = self._caches.kms_keys.get(found.sealed_key)
             if opened is None:
                 raise EncryptionKeyError(found.kms_key_id)
-            data_key = opened.unwrap(found)
-        else:
-            data_key = self._require_ring(record).unwrap(record)
+            return opened[0].unwrap(found)
+        data_key = self._require_ring(record).unwrap(record)
         self._cache_data_key(record, data_key)
         return data_key
 
     def _cache_data_key(self, record: bytes, data_key: DataKey) -> None:
-        if self._wrapping is not None and self._wrapping.origin.method == SSE_C:
+        if self._wrapping is not None:
             return
         self._caches.data_keys[record] = data_key
         if len(self._caches.data_keys) > _DATA_KEYS_MAX:

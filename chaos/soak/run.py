@@ -1,5 +1,6 @@
 """Drives a soak test: the load, the restarts, the samples and the final check."""
 
+import json
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -13,8 +14,17 @@ from pathlib import Path
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
-from chaos.soak import database, limits
-from chaos.soak.clients import BUCKETS, EXPIRING, MEAN_SIZE_BYTES, PLAIN, Client, InlineLoad, Name
+from chaos.soak import database, growth, limits
+from chaos.soak.clients import (
+    BUCKETS,
+    EXPIRING,
+    MEAN_SIZE_BYTES,
+    MIB,
+    PLAIN,
+    Client,
+    InlineLoad,
+    Name,
+)
 from chaos.soak.verdict import TURNOVER_MIN, Record
 from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.hardware.cpu_groups import CpuGroup, cpu_groups
@@ -43,6 +53,8 @@ _BYTES_PER_OPERATION_MIN = 520_000
 """An operation of the clients writes about 580,000 bytes on average."""
 _CAPACITY_S = 30.0
 _SAMPLE_INTERVAL_S = 5.0
+_PACED_SAMPLE_INTERVAL_S = 20.0
+_MEMORY_INTERVAL_S = 2.0
 _DOWN_S = 5.0
 _STOP_TIMEOUT_S = 120.0
 _DRAIN_TIMEOUT_S = 300.0
@@ -60,6 +72,7 @@ class Soak:
 
     Args:
         cores: The CPU limit of each node. A starting node has no limit.
+        samples_path: A file that receives each sample at once, as a line of JSON.
     """
 
     def __init__(
@@ -68,8 +81,10 @@ class Soak:
         nodes: Sequence[S3Client],
         disks: Sequence[Path],
         groups: Sequence[CpuGroup],
-        cores: float,
+        cores: float | None,
+        samples_path: Path | None = None,
     ) -> None:
+        self._samples_path = samples_path
         self._cluster, self._nodes, self._disks = cluster, nodes, disks
         self._groups, self._cores = groups, cores
         # A restart would hide a leak, so one node runs from the start to the end.
@@ -79,33 +94,44 @@ class Soak:
         self._stopped = threading.Event()
 
     def run(
-        self, record: Record, duration_s: float, restart_count: int, seed: int, inline_writes: int
+        self,
+        record: Record,
+        duration_s: float,
+        restart_count: int,
+        seed: int,
+        inline_writes: int,
+        rate_per_s: float | None = None,
     ) -> None:
-        """Measure the capacity, apply half of it for `duration_s`, and check every object."""
+        """Apply a load for `duration_s`, and check every object.
+
+        Args:
+            rate_per_s: The operations per second. The default is half of the measured capacity.
+        """
         self._create_buckets()
         live_bytes = record.disks_bytes * _LIVE_SHARE / 3
         key_count = max(2, round(live_bytes / MEAN_SIZE_BYTES / _CLIENT_COUNT / 2))
         inline_bytes = record.disks_bytes / len(self._nodes) * _INLINE_SHARE
         inline = InlineLoad(round(inline_bytes / _INLINE_MEAN_BYTES / _CLIENT_COUNT), inline_writes)
         clients = [Client(self._nodes, n, key_count, seed, inline) for n in range(_CLIENT_COUNT)]
-        with ThreadPoolExecutor(_CLIENT_COUNT + 2) as threads, ExitStack() as stack:
+        with ThreadPoolExecutor(_CLIENT_COUNT + 3) as threads, ExitStack() as stack:
             stack.callback(self._stopped.set)
             list(threads.map(Client.fill, clients))
             for group in self._groups:
                 group.limit(self._cores)
-            began_s = time.monotonic()
-            list(threads.map(lambda client: self._send(client, _CAPACITY_S, 0), clients))
-            count = sum(c.totals.operation_count - len(c.totals.failures) for c in clients)
-            record.capacity_per_s = max(count, 1) / (time.monotonic() - began_s)
-            duration_s = lengthened_s(duration_s, record.capacity_per_s, record.disks_bytes)
-            record.planned_count = round(record.capacity_per_s / 2 * duration_s)
-            log(f"The cluster serves {record.capacity_per_s:.1f} operations per second.")
+            pause_s = _PACED_SAMPLE_INTERVAL_S if rate_per_s else _SAMPLE_INTERVAL_S
+            if rate_per_s is None:
+                record.capacity_per_s = self._measure_capacity(threads, clients)
+                duration_s = lengthened_s(duration_s, record.capacity_per_s, record.disks_bytes)
+                rate_per_s = record.capacity_per_s / 2
+                log(f"The cluster serves {record.capacity_per_s:.1f} operations per second.")
+            record.planned_count = round(rate_per_s * duration_s)
             log(f"The load will run for {duration_s / 60:.0f} minutes.")
             for client in clients:
                 client.reset_totals()
-            interval_s, began_s = 2 * _CLIENT_COUNT / record.capacity_per_s, time.monotonic()
+            interval_s, began_s = _CLIENT_COUNT / rate_per_s, time.monotonic()
             work = [threads.submit(self._send, each, duration_s, interval_s) for each in clients]
             work.append(threads.submit(self._restart, record, began_s, duration_s, restart_count))
+            work.append(threads.submit(self._watch_memory, record, began_s, duration_s))
             if isinstance(self._cluster, RucketOnPostgres):
                 schedule = began_s, database.crash_times_s(duration_s, restart_count), self._stopped
                 work.append(threads.submit(database.crash, self._cluster, record, *schedule))
@@ -113,7 +139,7 @@ class Soak:
                 self._sample(record, began_s)
                 for each in filter(lambda each: each.done(), work):
                     each.result()
-                time.sleep(_SAMPLE_INTERVAL_S)
+                time.sleep(pause_s)
             for each in work:
                 each.result()
             log("The load has ended. Waiting for the background work, and checking all objects.")
@@ -126,6 +152,31 @@ class Soak:
             record.acknowledged_bytes += client.totals.acknowledged_bytes
             record.failures += client.totals.failures
             record.wrong_objects += client.totals.wrong_reads
+
+    def _measure_capacity(self, threads: ThreadPoolExecutor, clients: Sequence[Client]) -> float:
+        began_s = time.monotonic()
+        list(threads.map(lambda client: self._send(client, _CAPACITY_S, 0), clients))
+        count = sum(c.totals.operation_count - len(c.totals.failures) for c in clients)
+        return max(count, 1) / (time.monotonic() - began_s)
+
+    def _watch_memory(self, record: Record, began_s: float, duration_s: float) -> None:
+        pid = self._cluster.servers[self._steady].pid
+        while (at_s := time.monotonic() - began_s) < duration_s:
+            size_mib = growth.anonymous_bytes(pid) / MIB
+            record.memory.append((at_s, size_mib))
+            self._write_sample(at_s, {"Anonymous memory (MiB)": round(size_mib, 2)})
+            if self._stopped.wait(_MEMORY_INTERVAL_S):
+                return
+        if found := growth.levels(record.memory, duration_s):
+            log(
+                f"The anonymous memory of {self._cluster.names[self._steady]} was "
+                f"{found[0]:.1f} MiB after half of the load, and {found[1]:.1f} MiB at its end."
+            )
+
+    def _write_sample(self, at_s: float, values: dict[str, float]) -> None:
+        if self._samples_path is not None:
+            with self._samples_path.open("a") as file:
+                file.write(json.dumps({"at_s": round(at_s, 1), **values}) + "\n")
 
     def _create_buckets(self) -> None:
         s3 = self._nodes[0]
@@ -203,7 +254,9 @@ class Soak:
             highest[limits.EXPIRY_DELAY] = (now - min(dates, default=now)).total_seconds()
         if isinstance(self._cluster, RucketOnPostgres):
             highest |= database.read_gauges(self._cluster)
-        record.samples.append((time.monotonic() - began_s, highest))
+        at_s = time.monotonic() - began_s
+        record.samples.append((at_s, highest))
+        self._write_sample(at_s, {gauge.title: round(value, 2) for gauge, value in highest.items()})
 
     def _read_node(self, number: int) -> dict[limits.Gauge, float]:
         metrics = self._cluster.metrics(number)
@@ -219,6 +272,12 @@ class Soak:
             return dict(limits.read_node(server.pid, self._disks[number], metrics))
 
     def _unfinished_work(self) -> list[str]:
+        try:
+            return self._find_unfinished_work()
+        except (BotoCoreError, ClientError) as error:
+            return [f"A listing failed: {error}"]
+
+    def _find_unfinished_work(self) -> list[str]:
         s3, found = self._nodes[self._steady], []
         if next(keys_of(s3, Bucket=PLAIN, Prefix=EXPIRING), None):
             found.append("Expired objects remain.")
@@ -262,9 +321,11 @@ def soak_cluster(
     folder: Path,
     node_count: int,
     disk_bytes: int,
-    cores: float,
+    cores: float | None,
     program: Path | None,
     postgres: Path | None,
+    cache_percent: int | None = None,
+    samples_path: Path | None = None,
 ) -> Iterator[Soak]:
     """Start a cluster in which each node has its own small disk and CPU limit. Requires root."""
     with ExitStack() as stack:
@@ -272,7 +333,9 @@ def soak_cluster(
         groups = stack.enter_context(cpu_groups(node_count))
         prefixes = [group.command_prefix for group in groups]
         create = partial(RucketOnPostgres, postgres=postgres) if postgres else Rucket
-        cluster = create(folder, node_count, program=program, settings=_SETTINGS, prefixes=prefixes)
+        caches = {} if cache_percent is None else {"cache_percent": cache_percent}
+        settings = {**_SETTINGS, "server": {**_SETTINGS["server"], **caches}}
+        cluster = create(folder, node_count, program=program, settings=settings, prefixes=prefixes)
         for server, disk in zip(cluster.servers, disks, strict=True):
             (server.home / "data").symlink_to(disk)
         stack.enter_context(cluster)
@@ -280,7 +343,7 @@ def soak_cluster(
         for node in map(cluster.endpoint.node, range(node_count)):
             connection = Connection(node.url, node.region, node.access_key, node.secret_key)
             nodes.append(stack.enter_context(closing(s3_client(connection, attempt_count_max=0))))
-        yield Soak(cluster, nodes, disks, groups, cores)
+        yield Soak(cluster, nodes, disks, groups, cores, samples_path)
 
 
 def wait_for_work(

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from chaos.soak.clients import MIB
+from chaos.soak.growth import GROWTH_PERCENT_MAX, growth_percent
 from chaos.soak.limits import GAUGES, Gauge
 from loadtests.bench.reporting.results import Result, series_of, table_of
 from rucket_platform.command_line import ExitCode
@@ -25,6 +26,8 @@ class Record:
         samples: Times, each with the highest value of every gauge among the nodes.
         wrong_objects: Wrong reads during the run, and wrong objects or listings at its end.
         unfinished: The background work that had not finished some minutes after the load.
+        memory: Times, each with the anonymous memory in MiB of the node that never restarts.
+        levelling_s: The duration of the load, if the memory must level off in its second half.
     """
 
     disks_bytes: int
@@ -40,6 +43,8 @@ class Record:
     failures: list[str] = field(default_factory=list)
     wrong_objects: list[str] = field(default_factory=list)
     unfinished: list[str] = field(default_factory=list)
+    memory: list[tuple[float, float]] = field(default_factory=list)
+    levelling_s: float | None = None
 
     def points(self, gauge: Gauge) -> list[tuple[float, float]]:
         """Return a gauge's values over time."""
@@ -63,7 +68,7 @@ def judge(title: str, record: Record) -> Result:
     blocks: list[Block] = [
         Facts(
             (
-                ("Capacity (operations per second)", round(record.capacity_per_s, 1)),
+                ("Capacity (operations per second)", round(record.capacity_per_s, 1) or None),
                 ("Operations", record.operation_count),
                 ("Failed attempts", record.retry_count),
                 ("Acknowledged (MiB)", record.acknowledged_bytes // MIB),
@@ -76,6 +81,12 @@ def judge(title: str, record: Record) -> Result:
     for found in (record.wrong_objects, record.unfinished, record.failures):
         blocks += [Items(tuple(found[:_EXAMPLES_MAX]))] if found else []
     blocks += (_chart(record, gauge) for gauge in record.gauges)
+    if record.memory:
+        series = series_of("MiB", record.memory)
+        chart_title = "Anonymous memory of the node that never restarts (MiB)"
+        blocks.append(
+            Chart(chart_title, "Seconds", "", (series,), tuple(record.restarts), height_px=220)
+        )
     exit_code = ExitCode.FAILED if failed else ExitCode.PASSED
     return Result(title, blocks, Verdict(not failed, sentence), exit_code=exit_code)
 
@@ -91,6 +102,7 @@ def _checks(record: Record) -> Sequence[_Check]:
     turnover = record.acknowledged_bytes / record.disks_bytes
     failed_percent = 100 * len(record.failures) / max(record.operation_count, 1)
     return [
+        *_growth_checks(record),
         at_least("Planned operations that were sent (%)", sent_percent, _OFFERED_PERCENT_MIN),
         at_least("Acknowledged bytes ÷ size of all disks", turnover, TURNOVER_MIN),
         _Check(
@@ -106,6 +118,15 @@ def _checks(record: Record) -> Sequence[_Check]:
             for g in record.gauges
         ),
     ]
+
+
+def _growth_checks(record: Record) -> Sequence[_Check]:
+    if record.levelling_s is None:
+        return []
+    percent = growth_percent(record.memory, record.levelling_s)
+    is_met = percent is not None and percent < GROWTH_PERCENT_MAX
+    title = "Growth of memory in the second half (%)"
+    return [_Check(title, percent, f"under {GROWTH_PERCENT_MAX}", is_met)]
 
 
 def _chart(record: Record, gauge: Gauge) -> Chart:

@@ -31,6 +31,8 @@ import msgspec
 from rucket.cluster.erasure import candidate_profiles, profile_for, profile_for_domains
 from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
+from rucket.model.algorithms.method_cache import cache_method
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.identifiers.slot_ids import SLOT_COUNT_MAX, slot_count_of
 from rucket.model.records import NodeState
@@ -189,16 +191,16 @@ class ClusterMap:
         )
         self.policy = policy
         self._spread: FlatSpread | NestedSpread
-        self._slot_spread = lru_cache(maxsize=SLOT_COUNT_MAX)(self._nested_spread)
+        self._slot_spread = cache_method(self._nested_spread, SLOT_COUNT_MAX)
         if policy.is_nested:
             self._spread = self._slot_spread(1)
         else:
             domains = {node.name: _flat_domain(node, policy.rule) for node in self.nodes}
             self._spread = FlatSpread(self.nodes, domains)
-        self._ranked = lru_cache(maxsize=GROUP_COUNT)(self._spread.rank)
-        self._assigned = lru_cache(maxsize=GROUP_COUNT)(self._assign)
-        self._profiles = lru_cache(maxsize=1)(self._find_profiles)
-        self._safe_profiles = lru_cache(maxsize=1)(self._find_safe_profiles)
+        self._ranked = lru_cache(CACHE_SCALE.of(GROUP_COUNT))(self._spread.rank)
+        self._assigned = cache_method(self._assign, CACHE_SCALE.of(GROUP_COUNT))
+        self._profiles = cache_method(self._find_profiles, 1)
+        self._safe_profiles = cache_method(self._find_safe_profiles, 1)
 
     def _nested_spread(self, slot_count: int) -> NestedSpread:
         paths = {node.name: failure_domains(node, self.policy.rule) for node in self.nodes}

@@ -35,6 +35,11 @@ _REQUESTS_MIN: Final = 64
 _BYTES_PER_TRANSFER: Final = 19 * _MIB
 """A rebuild holds the stripes that it has read ahead and the fragments that it has computed."""
 
+_CACHE_BYTES: Final = 64 * _MIB
+"""The approximate size of the full caches of a worker, and also of a node's other processes."""
+
+_CACHE_PERCENT_MIN: Final = 5
+
 
 def default_workers(node_count: int = 1) -> int:
     """Returns one worker for each usable core, if there is enough memory for that many."""
@@ -72,6 +77,12 @@ class MemoryShare(NamedTuple):
         """
         spare_bytes = (read_limits().memory_bytes - self._needed_bytes()) / self.node_count
         return max(1, int(min(usual_count, spare_bytes / _BUFFER_DIVISOR / _BYTES_PER_TRANSFER)))
+
+    def cache_percent(self, usual_percent: int) -> int:
+        """Returns the scale of the caches, which may use half of the memory above the minimum."""
+        spare_bytes = read_limits().memory_bytes - self._needed_bytes()
+        full_bytes = (self.worker_count + self.node_count) * _CACHE_BYTES
+        return int(min(usual_percent, max(_CACHE_PERCENT_MIN, 100 * spare_bytes / 2 / full_bytes)))
 
     def describe_shortage(self) -> str:
         """Returns a sentence if the limit cannot hold the processes with their smallest buffers."""

@@ -270,6 +270,8 @@ class ServerSettings(Section):
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
+        cache_percent: size of the caches for metadata, responses and the Raft log, as a
+            percentage of their full size. The default is lower if the container has little memory.
     """
 
     bind: str = "127.0.0.1:9000"
@@ -308,6 +310,7 @@ class ServerSettings(Section):
     serves_clients: bool = True
     tls_cert: Path | None = None
     tls_key: Path | None = None
+    cache_percent: int = Field(default=100, ge=1, le=100)
 
     @field_validator("bind")
     @classmethod
@@ -332,6 +335,7 @@ class ServerSettings(Section):
         fitters = {
             "body_memory_bytes_max": self.memory_share.buffer_bytes,
             "requests_in_flight_max": self.memory_share.requests_in_flight,
+            "cache_percent": self.memory_share.cache_percent,
         }
         for name, fit in fitters.items():
             if name not in self.model_fields_set:  # The model is frozen, so `setattr` would fail.

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, TypeAlias
 import uvloop
 
 from rucket.config.settings import Settings
-from rucket.daemon.cycle_collection import collect_cycles
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_code_of
 from rucket.daemon.idle_memory import IdleMemory
 from rucket.daemon.process_control import name_process
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger, process_name, set_process_name
 from rucket.runtime.activity import ACTIVITY
@@ -82,6 +82,7 @@ def run_child(spec: ChildSpec, supervisor_pipe: int) -> ExitCode:
     name_process(spec.name)
     set_process_name(spec.name)
     spec.metrics.join(spec.name, spec.role)
+    CACHE_SCALE.set_percent(spec.settings.server.cache_percent)
     main: ChildMain = importlib.import_module(spec.module).main
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -110,9 +111,7 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
     ACTIVITY.join(process_name())
     with contextlib.ExitStack() as stack:
-        stack.callback(loop.create_task(collect_cycles()).cancel)
-        if spec.settings.is_one_machine:
-            stack.callback(loop.create_task(IdleMemory().run()).cancel)
+        stack.callback(loop.create_task(IdleMemory().run()).cancel)
         await main(
             spec.settings,
             spec.row_versions,

@@ -1,8 +1,6 @@
-"""Frees reference cycles on a timer.
+"""Frees reference cycles on a timer, for programs that import this released module.
 
-Python starts its cycle collector after a number of new objects, regardless of their size. A steady
-process creates few lasting objects, so a full collection can be hours away. Until then, each cycle
-keeps the body buffers that it refers to, for example through the traceback of a failed transfer.
+The server does not use the timer, because its requests leave no cycles that hold buffers.
 """
 
 from __future__ import annotations

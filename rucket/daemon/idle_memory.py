@@ -1,7 +1,7 @@
 """Returns freed memory to the kernel when a process becomes idle.
 
-A busy process keeps freed buffers for reuse (`keep_freed_memory`). A machine with parity runs
-many processes, which would together hold on to far more memory than a single server.
+A busy process keeps freed buffers for reuse (`keep_freed_memory`). Without this module, the memory
+of each process would rise with every new peak of concurrent transfers, and would never fall.
 """
 
 from __future__ import annotations

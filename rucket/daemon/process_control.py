@@ -21,7 +21,7 @@ _PR_SET_NAME: Final = 15
 _NAME_LENGTH_MAX: Final = 15
 
 _ALLOCATOR: Final = {
-    "MALLOC_ARENA_MAX": (-8, 2),
+    "MALLOC_ARENA_MAX": (-8, 1),
     "MALLOC_MMAP_THRESHOLD_": (-3, 32 * 1024**2),
     "MALLOC_TRIM_THRESHOLD_": (-1, 256 * 1024**2),
 }
@@ -93,7 +93,7 @@ def use_one_arena() -> None:
     """Makes all threads allocate from the main heap, which is the only heap that glibc trims fully.
 
     glibc fixes the number of arenas when a second thread first allocates memory. This call has no
-    effect after that point, and `keep_freed_memory` overrides it before that point.
+    effect after that point.
     """
     mallopt = getattr(_LIBC, "mallopt", None)
     is_tuned = "MALLOC_ARENA_MAX" in os.environ or "arena" in os.environ.get("GLIBC_TUNABLES", "")

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
+from rucket.model.handled_errors import release_frames
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason
 from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
 from rucket.ports.tasks import next_poll
@@ -384,11 +385,13 @@ class Runner:
         except HeldError as error:
             run.state, run.stopped_by = JobState.WAITING, error.hold
             run.error_reporter.report(error)
+            release_frames(error)
             return StepResult(self._retry_s(run, error))
         except OperatingError as error:
             run.stopped_by = Hold(HoldReason.FAILING, str(error))
             self._record_failure(run, str(error))
             run.error_reporter.report(error)
+            release_frames(error)
             return StepResult(self._retry_s(run, error))
         self._record_result(run, result)
         return result

@@ -197,4 +197,7 @@ async def for_each_concurrently(
     finally:
         waiting.clear()
     if errors:
-        raise errors[0]
+        try:
+            raise errors[0]
+        finally:
+            errors.clear()  # The errors refer to this list through their frames.

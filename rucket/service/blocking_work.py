@@ -75,6 +75,7 @@ class BlockingWork(Generic[T]):
         except BaseException as error:  # noqa: BLE001 - for whoever awaits the result
             self._error = error
         self._done.set_result(None)
+        del self  # The error refers to this frame, and nobody may ask for the result.
 
 
 async def clean_up(tasks: Tasks, device: int, work: Callable[[], None]) -> None:

@@ -54,6 +54,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import msgspec
 from typing_extensions import override
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
@@ -417,7 +418,7 @@ def access_key_attribute(user_name: str, access_key_id: str = "") -> bytes:
 # Every request reads its bucket's row, which is almost always the same as in the previous request.
 # Frequently read object rows arrive as identical bytes too (`rucket.store.index.caching_reader`).
 _bucket = lru_cache(maxsize=_CACHED_BUCKETS_MAX)(BUCKET.decode)
-_object = lru_cache(maxsize=_CACHED_OBJECTS_MAX)(OBJECT.decode)
+_object = CACHE_SCALE.cache(OBJECT.decode, _CACHED_OBJECTS_MAX)
 _large_object = LargeRowDecoder(OBJECT.decode).decode
 _large_content = LargeRowDecoder(CONTENT.decode, lambda content: content.inline is None).decode
 
@@ -427,7 +428,9 @@ def decode_version(value: bytes, attachment: bytes) -> tuple[ObjectMetadata, Con
     if len(value) > SMALL_SIZE_BYTES_MAX:
         return _large_object(value), _large_content(attachment)
     is_large = len(attachment) > SMALL_SIZE_BYTES_MAX
-    return _object(value), _large_content(attachment) if is_large else CONTENT.decode(attachment)
+    return _object.call(value), _large_content(attachment) if is_large else CONTENT.decode(
+        attachment
+    )
 
 
 def find_bucket(snapshot: Snapshot, name: str) -> BucketInfo | None:
@@ -458,7 +461,7 @@ def find_object(snapshot: Snapshot, bucket_id: int, key: str) -> ObjectMetadata 
     value = snapshot.get(Table.OBJECTS, object_row_key(bucket_id, key))
     if value is None:
         return None
-    return _large_object(value) if len(value) > SMALL_SIZE_BYTES_MAX else _object(value)
+    return _large_object(value) if len(value) > SMALL_SIZE_BYTES_MAX else _object.call(value)
 
 
 def find_object_with_content(

@@ -31,6 +31,7 @@ from rucket.model.errors import (
     SlowDown,
     StorageFullError,
 )
+from rucket.model.handled_errors import release_frames
 from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import (
     ENDED_BARRIER,
@@ -265,20 +266,26 @@ class S3Application:
         """Awaits `work` and converts any exception to an error response."""
         try:
             return await work
-        except (InvalidAccessKeyId, InvalidToken) as error:
-            # A region that is catching up may not have received the credentials yet.
-            return self._error_response(exchange, self._gate.refusal() or error)
-        except S3Error as error:
-            return self._error_response(exchange, error)
         except Exception as error:  # noqa: BLE001 - top-level handler, which must send a response
-            transient_error = (
-                transient_error_response(error) if isinstance(error, OperatingError) else None
-            )
-            if transient_error is None:
-                self._observer.crashed(exchange.request_id, exchange.operation, error)
-            if isinstance(error, StorageFullError) and self._context.cluster is not None:
-                exchange.closes_connection = True  # so that a retry can reach another node
-            return self._error_response(exchange, transient_error or InternalError())
+            response = self._error_response(exchange, self._client_error(exchange, error))
+            release_frames(error)
+            return response
+
+    def _client_error(self, exchange: Exchange, error: Exception) -> S3Error:
+        """Returns the error that the client receives, and reports an unexpected error."""
+        if isinstance(error, InvalidAccessKeyId | InvalidToken):
+            # A region that is catching up may not have received the credentials yet.
+            return self._gate.refusal() or error
+        if isinstance(error, S3Error):
+            return error
+        transient_error = (
+            transient_error_response(error) if isinstance(error, OperatingError) else None
+        )
+        if transient_error is None:
+            self._observer.crashed(exchange.request_id, exchange.operation, error)
+        if isinstance(error, StorageFullError) and self._context.cluster is not None:
+            exchange.closes_connection = True  # so that a retry can reach another node
+        return transient_error or InternalError()
 
     async def _respond(self, exchange: Exchange, response: S3Response) -> None:
         exchange.turnaround_s = self._context.clock.monotonic_s() - exchange.started_s
@@ -289,11 +296,13 @@ class S3Application:
                 await close_chunks(response.body)
                 response.body = b""
             await exchange.respond(response, self._host_id)
-        except ClientGoneError:
+        except ClientGoneError as error:
             exchange.error_code = "ClientDisconnected"
+            release_frames(error)
         except Exception as error:  # noqa: BLE001 - top-level handler; the connection is aborted
             exchange.error_code = InternalError.code
             self._observer.crashed(exchange.request_id, exchange.operation, error)
+            release_frames(error)
 
     async def _dispatch(self, exchange: Exchange) -> S3Response:
         host_bucket = self._bucket_of_host(exchange)

@@ -16,6 +16,7 @@ from rucket.cluster.log.consensus_state import ConsensusState, RolledBackStateEr
 from rucket.cluster.log.disk_speed import DiskSpeed
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.model import layout
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.store.space_budget import SpaceBudget
 
@@ -34,7 +35,7 @@ WAL.
 """
 
 _SMALL_DISK_SIZE_BYTES_MIN: Final = 16 * 1024 * 1024
-"""A small disk retains less Raft log, but always enough to contain two summary records."""
+"""Small disks and small caches retain less Raft log, but always two summary records."""
 
 _PERSIST_INTERVAL_S: Final = 5.0
 """The minimum interval between saves of ``consensus.json``, which tracks each voter's progress."""
@@ -85,9 +86,10 @@ class RaftLogStorage:
             self._load(last)
         except (CorruptionError, RolledBackStateError) as error:
             self._quarantine_and_reset(error)
+        memory_bytes = CACHE_SCALE.of(RAFT_LOG_SIZE_BYTES_MAX)  # The entries stay in memory.
         share_bytes = 2 * SpaceBudget.measure(self._disk, self._directory).working_bytes
         self._size_bytes_max = min(
-            RAFT_LOG_SIZE_BYTES_MAX, max(share_bytes, _SMALL_DISK_SIZE_BYTES_MIN)
+            RAFT_LOG_SIZE_BYTES_MAX, max(min(share_bytes, memory_bytes), _SMALL_DISK_SIZE_BYTES_MIN)
         )
 
     def _load(self, last: int) -> None:

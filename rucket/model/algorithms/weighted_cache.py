@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
+
 K = TypeVar("K")
 V = TypeVar("V")
 
@@ -30,9 +32,10 @@ class WeightedCache(Generic[K, V]):
 
     def put(self, key: K, value: V, weight: int) -> None:
         """Caches a value, unless it outweighs a whole generation."""
-        if weight > self._generation_weight_max:
+        weight_max = CACHE_SCALE.of(self._generation_weight_max)
+        if weight > weight_max:
             return
-        if self._weight + weight > self._generation_weight_max:
+        if self._weight + weight > weight_max:
             self._old, self._young, self._weight = self._young, {}, 0
         self._young[key] = value, weight
         self._weight += weight

@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 
 from typing_extensions import override
 
+from rucket.model.handled_errors import release_frames
 from rucket.net.clients.client_tls import create_client_context
 from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.net.clients.outbound_proxy import USER_AGENT, select_proxy
@@ -418,11 +419,15 @@ class HttpClient:
                 sock = _connect_directly(address, self.port, self.timeout_s)
                 connection = self._connection_over(sock)
             except OSError as error:
+                release_frames(error)
                 failure = failure if isinstance(failure, ssl.SSLError) else error
             else:
                 self._last_address = address
                 return connection
-        raise failure
+        try:
+            raise failure
+        finally:
+            del failure  # The error refers to this frame, and through it to the caller's request.
 
     def _connection_over(self, sock: socket.socket) -> Connection:
         connection = Connection(self.host, self.port)
@@ -504,11 +509,15 @@ def _connect_directly(host: str, port: int, timeout_s: float) -> socket.socket:
         try:
             sock = socket.create_connection((address, port), timeout_s)
         except OSError as error:
+            release_frames(error)
             failure = error
         else:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return sock
-    raise failure or OSError("the host name did not resolve to any address")
+    try:
+        raise failure or OSError("the host name did not resolve to any address")
+    finally:
+        del failure  # The error refers to this frame, and through it to the caller's request.
 
 
 def _metadata_error(address: str) -> OSError:

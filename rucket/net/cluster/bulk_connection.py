@@ -206,7 +206,9 @@ class BulkConnection(Duplex):
         self._loop.call_soon(self._notify_closed)  # The handler may be the caller.
 
     def _notify_closed(self) -> None:
+        handler, on_lost = self._handler, self._on_lost
+        del self._handler, self._on_lost  # Both refer back to this object.
         try:
-            self._handler.closed()
+            handler.closed()
         finally:
-            self._on_lost()
+            on_lost()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from typing_extensions import override
 
 from rucket.model.errors import DeviceError
+from rucket.model.handled_errors import release_frames
 from rucket.model.messages.link_messages import LINK_PATH, PROTOCOL
 from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.link_upgrade import (
@@ -54,8 +55,10 @@ class TlsDialer(Dialer):
             await self._connect(handler)
         except MalformedMessageError as error:
             failed(DeviceError(f"unexpected response to the protocol upgrade: {error}"))
+            release_frames(error)
         except (OSError, RuntimeError) as error:  # RuntimeError: no thread could be started
             failed(error)
+            release_frames(error)
 
     async def _connect(self, handler: DuplexHandler) -> None:
         """Passes a new connection to the handler, which is then responsible for its errors."""

@@ -182,6 +182,7 @@ class RemoteCommits(Commits, Cluster):
             return await promise
         except BaseException:
             self._waiting.pop(request_id, None)
+            del promise  # The promise refers to the error, which refers to this frame.
             raise
 
     async def _expire_requests(self) -> NoReturn:

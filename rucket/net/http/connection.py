@@ -45,6 +45,7 @@ from rucket.net.http.response_head import (
     render_response_head,
 )
 from rucket.net.http.unread_input import has_unread_input
+from rucket.net.sockets.client_transports import release_protocol
 from rucket.ports.asgi import (
     CIPHER_SUITE,
     ENDED_BARRIER,
@@ -212,6 +213,8 @@ class Connection(asyncio.BufferedProtocol):
         """Unregisters the connection and wakes any waiting task."""
         del exc
         self._is_disconnected = True
+        if self._scheme == "https":
+            release_protocol(self._transport)
         self._owner.closed(self)
         self._wake()
         _resolve(self._write_waiter)
@@ -433,6 +436,7 @@ class Connection(asyncio.BufferedProtocol):
             # memory budget.
             self._body.discard()
             self._body = _NO_BODY
+            self._parser.close()
 
     async def _next_head(self) -> bytes | None:
         """Reads the next request line and headers. Returns None if the client has disconnected."""

@@ -213,7 +213,7 @@ class ChunkedBody(IncomingBody):
     has_trailing_data = False
 
     def __init__(self) -> None:
-        self._parser = httptools.HttpRequestParser(self)
+        self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
         self._parser.feed_data(_CHUNKED_HEAD)
         self._buffer = bytearray()
 
@@ -247,7 +247,7 @@ class ChunkedBody(IncomingBody):
 
     @override
     def feed(self, data: bytearray) -> None:
-        if self.has_ended or not data:
+        if self.has_ended or not data or self._parser is None:
             return
         try:
             self._parser.feed_data(bytes(data))
@@ -259,4 +259,5 @@ class ChunkedBody(IncomingBody):
 
     @override
     def discard(self) -> None:
+        self._parser = None  # Its callbacks refer back to this object.
         self._buffer = bytearray()

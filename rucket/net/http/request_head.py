@@ -6,6 +6,7 @@ interpret a request differently. Source: RFC 9112 §2 to §7.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
@@ -101,6 +102,12 @@ class RequestHeadParser:
         self._headers = []  # an idle connection must not retain them
         self._reusable = head.keeps_alive and not (head.has_body or is_upgrade)
         return head
+
+    def close(self) -> None:
+        """Drops the llhttp parser, whose callbacks refer back to this object."""
+        self._reusable = False
+        with suppress(AttributeError):  # Nothing has been parsed.
+            del self._parser
 
     def on_url(self, target: bytes) -> None:
         """Parser callback that collects the request target."""

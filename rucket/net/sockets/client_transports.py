@@ -1,4 +1,4 @@
-"""Passes a connected socket to the event loop, without closing its descriptor twice."""
+"""Opens and releases transports, and works around uvloop's faults in both steps."""
 
 from __future__ import annotations
 
@@ -39,3 +39,14 @@ async def open_transport(
         if isinstance(loop, uvloop.Loop):
             sock.detach()
     return protocol
+
+
+def release_protocol(transport: asyncio.BaseTransport) -> None:
+    """Makes a transport forget its `BufferedProtocol`. Call this when the connection is lost.
+
+    A closed TLS transport keeps two bound methods of its protocol, which refers to the transport.
+    This cycle would keep the TLS buffers. Source: uvloop 0.23, `SSLProtocol.connection_lost`.
+    """
+    is_uvloop = isinstance(asyncio.get_running_loop(), uvloop.Loop)
+    if is_uvloop and transport.get_extra_info("sslcontext") is not None:
+        transport.set_protocol(asyncio.BufferedProtocol())

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.net.sockets.client_transports import release_protocol
 from rucket.ports.duplex import Duplex
 
 if TYPE_CHECKING:
@@ -93,10 +94,13 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
     @override
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_open = False
+        handler, on_lost = self._handler, self._on_lost
+        del self._handler, self._on_lost  # Both refer back to this object.
+        release_protocol(self._transport)
         try:
-            self._handler.closed()
+            handler.closed()
         finally:
-            self._on_lost()
+            on_lost()
 
     @property
     @override

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
+from rucket.model.algorithms.method_cache import cache_method
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 
 if TYPE_CHECKING:
@@ -89,7 +90,7 @@ class ReplicaSpread:
     def __init__(self, devices: Sequence[DeviceShare]) -> None:
         self._devices = devices
         self._classes = {device.number: device.storage_classes for device in devices}
-        self._ranked = lru_cache(maxsize=_CACHED_RANKINGS_MAX)(self._rank)
+        self._ranked = cache_method(self._rank, CACHE_SCALE.of(_CACHED_RANKINGS_MAX))
 
     def ranked(self, blob_id: bytes) -> Sequence[int]:
         """Returns the numbers of all devices, starting with the device that should hold a blob."""

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
 from typing_extensions import override
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.ports.index import (
     ColdPageError,
     IndexReader,
@@ -117,7 +118,7 @@ class _CachedRows:
 
     def __init__(self, row_versions: RowVersions, size_bytes_max: int) -> None:
         self._words = row_versions.words
-        self._generation_size_bytes_max = size_bytes_max // 2
+        self._generation_size_bytes_max = CACHE_SCALE.of(size_bytes_max) // 2
         self._size_bytes = 0
         self._young: dict[tuple[Table, bytes], _Entry] = {}
         self._old: dict[tuple[Table, bytes], _Entry] = {}

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, cast
 import apsw
 from typing_extensions import override
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.errors import (
     CorruptionError,
     DataDirectoryError,
@@ -740,7 +741,7 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
 
 def _configure(connection: apsw.Connection, cache_kib: int) -> None:
     connection.execute("PRAGMA synchronous = NORMAL")
-    connection.execute(f"PRAGMA cache_size = -{cache_kib}")
+    connection.execute(f"PRAGMA cache_size = -{CACHE_SCALE.of(cache_kib)}")
     # With mmap, an unreadable page kills the process with SIGBUS. Ordinary reads raise an error
     # instead, at the cost of a few microseconds per row.
     connection.execute("PRAGMA mmap_size = 0")

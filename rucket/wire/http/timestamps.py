@@ -56,14 +56,14 @@ def _iso_minute(minutes: int) -> str:
     return f"{date.fromordinal(_EPOCH_ORDINAL + days).isoformat()}T{hour:02d}:{minute:02d}:"
 
 
-@lru_cache(maxsize=4096)
+@lru_cache(maxsize=1024)
 def format_iso8601_second(seconds: int) -> str:
     """Like `format_iso8601`, for a timestamp in seconds."""
     minutes, second = divmod(seconds, 60)
     return f"{_iso_minute(minutes)}{second:02d}.000Z"
 
 
-@lru_cache(maxsize=4096)
+@lru_cache(maxsize=1024)
 def _http_second(seconds: int) -> str:
     minutes, second = divmod(seconds, 60)
     return f"{_http_minute(minutes)}{second:02d} GMT"

@@ -17,6 +17,7 @@ from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError
+from rucket.model.handled_errors import release_frames
 from rucket.model.messages.bulk_handshake import BULK_PATH, decode_offer
 from rucket.model.messages.link_frames import FrameReader, FrameWriter, Lane
 from rucket.model.messages.link_messages import (
@@ -515,6 +516,7 @@ class ServedLink(ServingHandler, BulkHandler):
             self._update()
         upload.is_running = False
         if upload.error is not None:
+            release_frames(upload.error)
             self._tasks.spawn(self._discard(upload, work), "abort copy")
         if upload.error is not None or upload.has_last_chunk:
             del self._uploads[upload.number]

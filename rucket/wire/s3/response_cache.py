@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from weakref import ReferenceType
@@ -52,7 +54,7 @@ class ResponseCache:
     """Keeps two generations of entries, and drops the old one when the young one is full."""
 
     def __init__(self, size_bytes_max: int = SIZE_BYTES_MAX) -> None:
-        self._generation_size_bytes_max = size_bytes_max // 2
+        self._generation_size_bytes_max = CACHE_SCALE.of(size_bytes_max) // 2
         self._size_bytes = 0
         self._young: dict[CacheKey, CachedResponse] = {}
         self._old: dict[CacheKey, CachedResponse] = {}

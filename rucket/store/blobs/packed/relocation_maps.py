@@ -12,6 +12,7 @@ import contextlib
 from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.errors import CorruptionError
 from rucket.store.blobs.packed.relocation_map_format import (
     EMPTY_MAP,
@@ -51,7 +52,7 @@ class RelocationMaps:
         self._directory = directory
         self._lock = threads.lock()
         self._cache: OrderedDict[bytes, RelocationMap] = OrderedDict()
-        self._cache_size_bytes = cache_size_bytes
+        self._cache_size_bytes = CACHE_SCALE.of(cache_size_bytes)
         self._cached_bytes = 0
         self._are_durable = False
 

@@ -39,7 +39,7 @@ from rucket.policy.policy_conditions import (
     lookup,
     parse_condition,
 )
-from rucket.policy.requester import principal_name
+from rucket.policy.requester import principal_name, with_generation
 from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
@@ -112,10 +112,21 @@ class Principals(NamedTuple):
         """Returns whether a requester with these names is among the principals."""
         return self.is_wildcard or not self.names.isdisjoint(names)
 
-    def reach(self, requester: Requester) -> PrincipalMatch:
-        """Returns how specifically these principals match a requester."""
+    def reach(self, requester: Requester, generation: str = "") -> PrincipalMatch:
+        """Returns how specifically these principals match a requester.
+
+        Args:
+            generation: The generation that the requester's ARNs must have.
+        """
         if self.is_wildcard:
             return PrincipalMatch.DIRECT
+        if generation:
+            if with_generation(requester.caller_arn, generation) in self.names:
+                return PrincipalMatch.DIRECT
+            if with_generation(requester.arn, generation) in self.names:
+                return PrincipalMatch.ROLE
+            account = requester.principal_names - {requester.arn, requester.caller_arn}
+            return PrincipalMatch.NONE if self.names.isdisjoint(account) else PrincipalMatch.ACCOUNT
         if self.names.isdisjoint(requester.principal_names):
             return PrincipalMatch.NONE
         if requester.identity is None or requester.caller_arn in self.names:
@@ -217,7 +228,12 @@ class BucketPolicy:
         self._by_action: dict[str, tuple[Statement, ...]] = {}
 
     def evaluate_for(
-        self, requester: Requester, action: str, resource: str, context: ConditionContext
+        self,
+        requester: Requester,
+        action: str,
+        resource: str,
+        context: ConditionContext,
+        generation: str = "",
     ) -> tuple[Statement | None, PrincipalMatch]:
         """Returns the deciding statement, and how specifically it matches the requester.
 
@@ -228,6 +244,7 @@ class BucketPolicy:
 
         Args:
             resource: ``bucket`` or ``bucket/key``.
+            generation: The requester's `Identity.generation`, if the policy is in its stored form.
         """
         find = lookup(context)
         allowing, best = None, PrincipalMatch.NONE
@@ -238,6 +255,8 @@ class BucketPolicy:
                     if statement.principals.exempt(requester)
                     else PrincipalMatch.DIRECT
                 )
+            elif generation and statement.effect is Effect.ALLOW:
+                reach = statement.principals.reach(requester, generation)
             else:
                 reach = statement.principals.reach(requester)
             if reach > best and statement.covers(resource, context, find):

@@ -5,7 +5,10 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from rucket.model.buckets.delegation import Revocable
 
 
 class NamedPolicy(NamedTuple):
@@ -29,6 +32,7 @@ class Identity:
         policies: The identity-based policies, including those of a user's groups.
         boundary: The permissions boundary, which limits what `policies` can allow.
         policy_ids, group_ids: The sources of `policies`. Set only for a temporary role.
+        generation: Distinguishes holders of the same name (`rucket.state.iam.generations`).
         statements: The evaluator's cache of the statements in `policies`.
     """
 
@@ -40,6 +44,7 @@ class Identity:
     policy_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
     statements: dict[str, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
+    generation: str = ""
 
 
 class SessionKind(enum.Enum):
@@ -98,6 +103,7 @@ class Session:
     Attributes:
         name: The role session name, or the name of the service key.
         stands_for_key: Whether this is a sign-in with a user's own access key.
+        revocations: The revocations that would end the session.
     """
 
     kind: SessionKind
@@ -108,6 +114,7 @@ class Session:
     stands_for_key: bool = False
     origin: SessionOrigin | None = None
     is_share_link: bool = False
+    revocations: tuple[Revocable, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -236,6 +243,11 @@ class Requester:
         root = f"arn:aws:iam::{self.account_id}:root"
         canonical = principal_name("CanonicalUser", self.canonical_id)
         return frozenset({canonical, self.account_id, root, self.arn, self.caller_arn})
+
+
+def with_generation(arn: str, generation: str) -> str:
+    """Returns the name by which a stored Allow statement refers to one holder of an ARN."""
+    return f"{arn}#{generation}" if generation else arn
 
 
 def principal_name(kind: str, name: str) -> str:

@@ -16,10 +16,12 @@ from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import IMPORT
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
+from rucket.state.buckets.kept_keys import KEPT_KEY
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials.key_uses import KEY_USE, KeyUseView
 from rucket.state.credentials.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
 from rucket.state.credentials.session_kinds import SESSION_KINDS
+from rucket.state.iam.generations import FORMER_HOLDER
 from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.record_view import RecordView
 from rucket.state.iam.user_facts import USER_KINDS
@@ -73,6 +75,8 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
     KEY_USE.number: KEY_USE,
     LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
     SETTING_REQUEST.number: SETTING_REQUEST,
+    FORMER_HOLDER.number: FORMER_HOLDER,
+    KEPT_KEY.number: KEPT_KEY,
 }
 """All entity kinds, by number."""
 

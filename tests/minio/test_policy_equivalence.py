@@ -28,7 +28,7 @@ _POLICIES = {
     **{f"allow {each}": [_statement("Allow", f"s3:{each}")] for each in _ACTIONS},
     **{
         f"deny {each}": [_EVERYTHING, _statement("Deny", f"s3:{each}")]
-        for each in (*_ACTIONS, "PutBucketPolicy")
+        for each in (*_ACTIONS, "PutBucketPolicy", "GetBucketPolicy")
         if each != "GetObjectVersionTagging"
     },
     **{
@@ -78,6 +78,8 @@ def _allowed(root: Any, user: Any) -> set[str]:
         "list": lambda: user.list_objects_v2(**_BUCKET, MaxKeys=1),
         "list versions": lambda: user.list_object_versions(**_BUCKET, MaxKeys=1),
         "put": lambda: user.put_object(**_OBJECT, Body=b"x"),
+        "get ACL": lambda: user.get_object_acl(**_OBJECT),
+        "get bucket ACL": lambda: user.get_bucket_acl(**_BUCKET),
         "put ACL": lambda: user.put_object_acl(**_OBJECT, ACL="private"),
         "delete version": lambda: user.delete_object(**version),
         "delete": lambda: user.delete_object(**_OBJECT),
@@ -121,6 +123,6 @@ def test_a_translated_policy_allows_the_same_requests_as_on_minio(
         iam.put_user_policy(UserName="carol", PolicyName="tested", PolicyDocument=translated)
         expected[name], actual[name] = _allowed(*on_minio), _allowed(*on_rucket)
     # Rucket is stricter in these two cases.
-    expected["allow all on vault/"].remove("put ACL")
+    expected["allow all on vault/"] -= {"put ACL", "get ACL"}
     expected["deny ListBucketVersions"].remove("list versions")
     assert actual == expected

@@ -319,11 +319,21 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
+            # The server refuses to repeat a grant to a deleted user or role before it exists again.
+            policy = str(bucket.settings.get("policy"))
+            principals = [
+                each
+                for name, each in iam.resources.items()
+                if name.startswith(("user/", "role/")) and f"/{name.partition('/')[2]}'" in policy
+            ]
+            options = pulumi.ResourceOptions.merge(
+                opts, pulumi.ResourceOptions(depends_on=principals)
+            )
             resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
-                opts=_retained(opts) if bucket.is_retained else opts,
+                opts=_retained(options) if bucket.is_retained else options,
                 settings=settings,
             )
             self.guarded.append(resource)

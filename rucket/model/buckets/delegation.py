@@ -7,6 +7,9 @@ from rucket.model.buckets.configurations import Configuration
 StoredPolicies = tuple[tuple[str, bytes], ...]
 """The name and the document of each policy."""
 
+Revocable = tuple[str, str, int]
+"""The scope and the name of a session revocation, and the timestamp after which it applies."""
+
 
 class Delegator(Configuration, frozen=True):
     """The person or workload behind a role session or a single sign-on session.
@@ -36,6 +39,7 @@ class Delegation(Configuration, frozen=True):
         limits: The layers of session policies.
         conditions: The values of the condition keys that describe the connection and the session.
         delegator: Who had assumed the role. None for a user and for a passed role.
+        revocations: The revocations that would have ended the requester's session.
     """
 
     arn: str
@@ -50,3 +54,4 @@ class Delegation(Configuration, frozen=True):
     limits: tuple[StoredPolicies, ...] = ()
     conditions: tuple[tuple[str, tuple[str, ...]], ...] = ()
     delegator: Delegator | None = None
+    revocations: tuple[Revocable, ...] = ()

@@ -567,7 +567,10 @@ def _decide_by_bucket(
         return _IN_OWN_BUCKET
     grant, reach = None, PrincipalMatch.NONE
     if document is not None:
-        statement, reach = read_policy(document).evaluate_for(requester, action, resource, context)
+        generation = "" if requester.identity is None else requester.identity.generation
+        statement, reach = read_policy(document).evaluate_for(
+            requester, action, resource, context, generation
+        )
         if statement is not None and statement.effect is Effect.DENY:
             denial = Decision(False, Reason.POLICY_DENIES, statement, None, BUCKET_POLICY)  # noqa: FBT003
             return ResourceVerdict(denial, owns_bucket)

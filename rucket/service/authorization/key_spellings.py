@@ -7,7 +7,8 @@ both spellings, while a grant applies only to the stored key.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, Self, TypeVar
+import re
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, Protocol, Self, TypeVar
 
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.buckets.configurations import POLICY
@@ -15,6 +16,7 @@ from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.identity_policy import read_identity_policy
 from rucket.policy.policy_conditions import lookup
+from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -23,6 +25,9 @@ if TYPE_CHECKING:
     from rucket.policy.bucket_policy import Statement
     from rucket.policy.policy_conditions import ConditionContext
     from rucket.policy.requester import Requester
+    from rucket.policy.wildcards import Lookup
+
+_NOT_A_SLASH: Final = re.compile("[^/]")
 
 
 class _Request(Protocol):
@@ -57,6 +62,8 @@ class Spelling(NamedTuple, Generic[_AccessT]):
 
 def restricted_spellings(access: _AccessT, bucket: BucketInfo) -> list[Spelling[_AccessT]]:
     """Returns the other spellings of a request that some statement restricts."""
+    if not compatibility_of(bucket).strip_leading_slashes:
+        return []
     requester, identity = access.requester, access.requester.identity
     named = [policy for layer in requester.limits for policy in layer]
     if identity is not None:
@@ -73,23 +80,43 @@ def restricted_spellings(access: _AccessT, bucket: BucketInfo) -> list[Spelling[
             elif access.key and is_deny != statement.excludes_resources:
                 keys = _matching_keys(access, statement, f"{arn_prefix}{bucket.name}/")
                 found += (Spelling(access.with_key(key), not is_deny) for key in keys)
-    return found if found and compatibility_of(bucket).strip_leading_slashes else []
+    return found
 
 
 def _matching_keys(access: _Request, statement: Statement, base: str) -> Iterator[str]:
     key = access.key or ""
+    find = lookup(access.known)
     for pattern in statement.resources:
         if key.startswith("/"):
             others = [strip_slashes(key)]
-        elif pattern.contains("//"):  # Otherwise, `bucket/*/*` would match every key.
+        elif pattern.contains("//"):
             written = pattern.prefix.removeprefix(base)
             others = [f"/{key}"]
             if written.startswith("/") and key.startswith(stripped := strip_slashes(written)):
                 others.append(written + key.removeprefix(stripped))
-        else:
+        elif pattern.is_prefix or pattern.matches(base + _depth_of(f"/{key}"), find):
             continue
-        find = lookup(access.known)
+        else:
+            others = [f"/{key}"]  # A wildcard may stand for the slash, or precede it.
         yield from (each for each in others if each and pattern.matches(base + each, find))
+
+
+def _depth_of(key: str) -> str:
+    """Returns a key with nothing but its slashes and its length.
+
+    A pattern that matches the result, such as ``bucket/*/*``, only limits the depth of keys. It is
+    not applied to the spelling with a slash, which would make every key one level deeper.
+    """
+    return _NOT_A_SLASH.sub("\0", key)
+
+
+def _matches_with_slash(value: str, prefix: str, find: Lookup) -> bool:
+    if not value.startswith(("*", "?")):
+        return value.startswith("/")
+    pattern = Pattern(value)
+    return pattern.matches(f"/{prefix}", find) and not pattern.matches(
+        _depth_of(f"/{prefix}"), find
+    )
 
 
 def _denied_prefixes(access: _AccessT, statement: Statement) -> Iterator[Spelling[_AccessT]]:
@@ -98,7 +125,8 @@ def _denied_prefixes(access: _AccessT, statement: Statement) -> Iterator[Spellin
             continue
         for prefix in filter(None, access.known.values("s3:prefix") or ()):
             has_slash = prefix.startswith("/")
-            if has_slash or any(value.startswith("/") for value in condition.policy_values):
+            values, find = condition.policy_values, lookup(access.known)
+            if has_slash or any(_matches_with_slash(value, prefix, find) for value in values):
                 spelling = strip_slashes(prefix) if has_slash else f"/{prefix}"
                 other = access.with_values({"s3:prefix": spelling})
                 if condition.holds(other.known):

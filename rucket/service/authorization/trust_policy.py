@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.policy.bucket_policy import (
     Effect,
+    PrincipalMatch,
     Statement,
 )
 from rucket.policy.policy_conditions import ContextWithValues, lookup
@@ -73,6 +74,18 @@ def authorize_assume_role(access: Access, role_arn: str, trust_document: bytes) 
         AccessDenied: The action is not allowed.
     """
     enforce(access, role_arn, decide_assume_role(access, role_arn, trust_document))
+
+
+def trusts_by_name(access: Access, role_arn: str, trust_document: bytes) -> bool:
+    """Returns whether a matching Allow statement names the requester's user, role or session."""
+    known = access.with_values({"aws:ResourceAccount": role_arn.split(":")[_ACCOUNT_FIELD]}).known
+    return any(
+        statement.effect is Effect.ALLOW
+        and statement.principals._replace(is_wildcard=False).reach(access.requester)
+        >= PrincipalMatch.ROLE
+        and statement.covers("", known, lookup(known))
+        for statement in _read(trust_document).statements_for(access.action)
+    )
 
 
 def decide_web_identity(

@@ -304,7 +304,9 @@ def _access(context: ServiceContext, delegation: Delegation, bucket: BucketInfo)
 
 def _ended(context: ServiceContext, delegation: Delegation) -> str:
     if is_delegator_revoked(context, delegation):
-        return f"the user behind {delegation.arn} has been deleted, disabled or revoked"
+        return (
+            f"the session or the user behind {delegation.arn} has been deleted, disabled or revoked"
+        )
     if delegation.is_passed:
         return f"{_SERVICE} can no longer assume the role {delegation.arn}"
     if delegation.service_key_id:

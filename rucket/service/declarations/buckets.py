@@ -25,6 +25,7 @@ from rucket.model.names import check_bucket_name
 from rucket.policy.access_control_list import AccessControlList, Grant, stored_acl
 from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.authorization.decision import OWNER_ENFORCED
+from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.declarations.plan import Review, Step
 from rucket.service.identity.users import is_user
@@ -37,6 +38,7 @@ from rucket.service.s3.new_objects import (
 from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
+from rucket.state.iam.generations import resolve_generations
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
@@ -63,7 +65,7 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
     for name, document in declared.documents.items():
         stored = bucket.configurations.get(name)
         if stored not in (None, CUSTOMER_KEYS_BLOCKED):
-            if not _are_equal(name, stored, document):
+            if not _are_equal(context, name, stored, document):
                 review.differences.append(
                     f"The bucket's {name} configuration does not match the declaration."
                 )
@@ -88,13 +90,22 @@ async def _add_document(
     async def store() -> None:
         bucket = context.index.read(lambda snapshot: find_bucket(snapshot, reviewed.name))
         is_same = bucket is not None and bucket.bucket_id == reviewed.bucket_id
-        await put_configuration(context, bucket if bucket and is_same else reviewed, name, document)
+        stored = _stored_form(context, name, document)
+        await put_configuration(context, bucket if bucket and is_same else reviewed, name, stored)
 
     await retry_if_overtaken(store)
 
 
-def _are_equal(name: str, stored: bytes | None, declared: bytes) -> bool:
+def _stored_form(context: ServiceContext, name: str, document: bytes) -> bytes:
+    if name != POLICY:
+        return document
+    return context.index.read(lambda snapshot: bind_bucket_policy(snapshot, document))
+
+
+def _are_equal(context: ServiceContext, name: str, stored: bytes | None, declared: bytes) -> bool:
     if name == POLICY and stored is not None:
+        with context.index.snapshot() as snapshot:
+            stored = resolve_generations(snapshot, stored)
         return bool(json.loads(stored) == json.loads(declared))
     return stored == declared
 
@@ -149,6 +160,7 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     defaults |= compatibility_documents(
         context.settings.new_bucket_compatibility, context.index.read(cluster_version)
     )
+    documents = {name: _stored_form(context, name, it) for name, it in declared.documents.items()}
     command = CreateBucket(
         commit_id=new_commit_id(context),
         name=check_bucket_name(declared.name),
@@ -156,7 +168,7 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
         location="",
         home_region=context.settings.region,
         versioning=VERSIONING_ENABLED if declared.is_versioned else "",
-        configurations={**defaults, **declared.documents},
+        configurations={**defaults, **documents},
     )
     if committed(await context.commits.commit(command)).existed:
         raise BucketAlreadyOwnedByYou(BucketName=declared.name)

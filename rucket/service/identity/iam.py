@@ -32,6 +32,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.iam_commits import (
     commit_writes,
     new_id,
+    record_holder,
     require_support,
     root_created_hlc_of,
 )
@@ -54,6 +55,7 @@ from rucket.state.commands import (
     PutUser,
 )
 from rucket.state.iam import links, user_facts
+from rucket.state.iam.generations import Name
 from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.preconditions import check_user_deletion
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
@@ -181,6 +183,7 @@ async def delete_iam_user(context: ServiceContext, user: User) -> None:
     with context.index.snapshot() as snapshot:
         check_user_deletion(snapshot, user)
         is_checked_in_apply = supports_iam_records(snapshot)
+    await record_holder(context, _name_of(user), user.canonical_id)
     command: DeleteUser | DeleteIamUser
     if is_checked_in_apply:
         if writes := _pin_conflicting_names(context, user):
@@ -211,7 +214,13 @@ async def rename_iam_user(context: ServiceContext, user: User, name: str, path: 
     ]
     if path:
         writes.append(user_facts.PATH.write(user_id, validate_parameter("NewPath", path, PATH)))
+    await record_holder(context, _name_of(user), user_id)
     await commit_writes(context, *_pin_conflicting_names(context, user), *writes)
+
+
+def _name_of(user: User) -> Name:
+    account_id, _, name = user.name.partition("/")
+    return Name(account_id, "user", name)
 
 
 def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityWrite, ...]:

@@ -9,10 +9,12 @@ from rucket.model.errors import InvalidRequest, NoSuchEntity, NoSuchUser
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
-from rucket.service.region_support import regions_without_iam_records
+from rucket.service.region_support import regions_behind, regions_without_iam_records
 from rucket.service.repeated_requests import writes_to_commit
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.iam import user_facts
+from rucket.state.iam.generations import FORMER_HOLDER
 from rucket.state.rows import find_user, find_user_name
 
 if TYPE_CHECKING:
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.iam.generations import Name
 
 _ID_RANDOM_BYTES: Final = 10
 _RESTRICTING_KINDS: Final = frozenset(
@@ -65,6 +68,24 @@ def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> N
             "kind of access restriction yet. Upgrade that region to this release, finalize the "
             "upgrade, and try again."
         )
+
+
+async def record_holder(context: ServiceContext, name: Name, holder_id: str) -> None:
+    """Records a user or role before it gives up its name, so that no successor gets its grants.
+
+    The record is harmless if the deletion or renaming then fails. A region of an earlier release
+    would not understand the policies that result from it.
+    """
+    version = FORMER_HOLDER.since_version
+    with context.index.snapshot() as snapshot:
+        if (
+            cluster_version(snapshot) < version
+            or regions_behind(snapshot, context.settings.other_regions, version)
+            or FORMER_HOLDER.get(snapshot, name.key, holder_id)
+        ):
+            return
+    write = FORMER_HOLDER.write(name.key, value=True, name=holder_id)
+    committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
 
 
 async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:

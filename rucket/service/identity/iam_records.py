@@ -5,8 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import NoSuchEntity
-from rucket.service.identity.iam_commits import commit_writes, new_id, root_created_hlc_of
+from rucket.service.identity.iam_commits import (
+    commit_writes,
+    new_id,
+    record_holder,
+    root_created_hlc_of,
+)
 from rucket.state.iam import kinds, links
+from rucket.state.iam.generations import Name
 from rucket.state.iam.kinds import IamRecord, RecordType
 from rucket.state.iam.lookups import find_record
 
@@ -71,6 +77,8 @@ async def delete_record(context: ServiceContext, found: ResolvedRecord) -> None:
     Raises:
         DeleteConflict: The record is in use, or still has policies or versions.
     """
+    if found.type is RecordType.ROLE:
+        await record_holder(context, Name(found.account_id, "role", found.name), found.record_id)
     deletion = kinds.DELETED.write(found.record_id, value=True)
     await commit_writes(context, *_pin_conflicting_names(context, found), deletion)
 

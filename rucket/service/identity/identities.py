@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from rucket.policy.requester import Identity, NamedPolicy
 from rucket.service.authorization.managed_policies import DENY_ALL, MANAGED_POLICIES
 from rucket.state.iam import kinds
+from rucket.state.iam.generations import Name, generation_of
 from rucket.state.iam.kinds import is_built_in, values_of
 from rucket.state.iam.lookups import find_record, find_referenced
 from rucket.state.iam.user_facts import MEMBERSHIP, USER_ATTACHMENT, USER_BOUNDARY
@@ -32,14 +33,19 @@ Policies = tuple[NamedPolicy, ...]
 
 
 def identity_of_user(
-    cache: AuthorizationCache, snapshot: Snapshot, user_id: str, iam: IamUser
+    cache: AuthorizationCache, snapshot: Snapshot, user_id: str, iam: IamUser, account_id: str = ""
 ) -> Identity:
-    """Builds the `Identity` of an IAM user, including the policies of the user's groups."""
+    """Builds the `Identity` of an IAM user, including the policies of the user's groups.
+
+    Args:
+        account_id: Required if the result will be evaluated against a bucket policy.
+    """
     inline = [NamedPolicy(f"user/{iam.name}/{name}", text) for name, text in iam.policies.items()]
     policy_ids = *iam.managed_policies, *values_of(snapshot, USER_ATTACHMENT, user_id)
     granted = granted_by(cache, snapshot, policy_ids, values_of(snapshot, MEMBERSHIP, user_id))
     boundary = _boundary(cache, snapshot, USER_BOUNDARY.get(snapshot, user_id))
-    return Identity(user_id, iam.path, (*inline, *granted), boundary)
+    generation = generation_of(snapshot, Name(account_id, "user", iam.name), user_id)
+    return Identity(user_id, iam.path, (*inline, *granted), boundary, generation=generation)
 
 
 def identity_of_role(
@@ -48,7 +54,10 @@ def identity_of_role(
     """Builds the `Identity` of a role, including the role's policies."""
     boundary = _boundary(cache, snapshot, kinds.BOUNDARY.get(snapshot, role.record_id))
     policies = _record_policies(cache, snapshot, role)
-    return Identity(role.record_id, role.path, policies, boundary, is_role=True)
+    generation = generation_of(snapshot, Name(role.account_id, "role", role.name), role.record_id)
+    return Identity(
+        role.record_id, role.path, policies, boundary, is_role=True, generation=generation
+    )
 
 
 def granted_by(

@@ -311,12 +311,15 @@ def _stored_requester(context: ServiceContext, snapshot: Snapshot, user: User) -
     root = enabled_root(context.settings, snapshot, user.iam.root_id)
     if root is None:
         return None
+    account_id = user.name.partition("/")[0]
     return Requester(
         user.iam.root_id,
         user.iam.name,
         root.display_name,
-        account_id=user.name.partition("/")[0],
-        identity=identity_of_user(context.identities, snapshot, user.canonical_id, user.iam),
+        account_id=account_id,
+        identity=identity_of_user(
+            context.identities, snapshot, user.canonical_id, user.iam, account_id
+        ),
         tags=tuple(tags_of_user(snapshot, user.canonical_id).items()),
     )
 

@@ -6,7 +6,7 @@ import re
 from typing import Any, Final
 
 from rucket.model.errors import MalformedPolicy
-from rucket.policy.actions import OBJECT_ACTIONS
+from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 from rucket.policy.bucket_policy import element_or_negation, parse_string_list
 from rucket.policy.condition_keys import PROVIDED_KEYS, TAG_KEYS
 from rucket.policy.wildcards import Pattern
@@ -34,6 +34,32 @@ _VALUE_IF_MISSING: Final = {
     "s3:signatureversion": "",
 }
 """MinIO's defaults for keys that Rucket leaves unset, for example when a header is missing."""
+
+_TAG_READS: Final = matched_by(
+    f"s3:{name}"
+    for name in """
+    GetObject GetObjectVersion GetObjectTagging GetObjectVersionTagging DeleteObjectTagging
+    DeleteObjectVersionTagging
+    """.split()
+)
+"""The actions for which MinIO sets the existing tags and the request's tags to the stored tags."""
+
+_TAG_WRITES: Final = frozenset(
+    {"s3:PutObject", "s3:PutObjectTagging", "s3:PutObjectVersionTagging"}
+)
+"""The actions for which MinIO sets both kinds of tags to the new tags."""
+
+_SET_ONLY_BY_MINIO: Final = {
+    "s3:existingobjecttag": _TAG_WRITES,
+    "s3:requestobjecttag": _TAG_READS,
+    "s3:requestobjecttagkeys": _TAG_READS,
+}
+_SET_ONLY_BY_RUCKET: Final = {
+    "s3:existingobjecttag": OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION - _TAG_READS,
+    "s3:object-lock-legal-hold": frozenset({"s3:PutObjectLegalHold"}),
+    "s3:object-lock-remaining-retention-days": frozenset({"s3:PutObject"}),
+}
+"""For each key, the actions in which only one of the two servers sets the key to that value."""
 
 _VARIABLES: Final = ("aws:username", "aws:userid", *_CLAIMS)
 """The policy variables that can be translated.
@@ -98,6 +124,12 @@ class KeyTranslation:
         holds_if_missing = "true" in map(str.lower, texts) if is_null else "Not" in operator
         if key == "s3:prefix":  # Rucket also sets this key when an object is read.
             return holds_if_missing != self._allows and _covers_objects(self._original)
+        # If a missing key helps the request, the server that omits the key is more permissive.
+        is_optional = operator.startswith("ForAllValues:") or operator.endswith("IfExists")
+        is_absence_helpful = (holds_if_missing or is_optional) == self._allows
+        differing = _SET_ONLY_BY_MINIO if is_absence_helpful else _SET_ONLY_BY_RUCKET
+        if actions := differing.get(key.partition("/")[0]):
+            return not actions.isdisjoint(_actions_of(self._original))
         if (value := _VALUE_IF_MISSING.get(key)) is not None:
             is_affected = is_null or any(
                 Pattern(text, has_variables=False, ignores_case=True).matches(value)
@@ -136,6 +168,12 @@ class KeyTranslation:
 
 def _texts(values: Any) -> list[str]:
     return [str(each) for each in (values if isinstance(values, list) else [values])]
+
+
+def _actions_of(statement: dict[str, Any]) -> frozenset[str]:
+    actions, excludes = element_or_negation(statement, "Action")
+    matched = matched_by(parse_string_list(actions, "Action"))
+    return ACTIONS - matched if excludes else matched
 
 
 def _covers_objects(statement: dict[str, Any]) -> bool:

@@ -207,8 +207,8 @@ class _Translator:
                 "them explicitly."
             )
         if excludes:
-            excluded = s3.denied_with(s3.matched_by(texts))
-            granted = ACTIONS - excluded - (set() if covers_buckets else s3.OBJECT_ACL_WRITES)
+            excluded = s3.denied_with(s3.restricted_by(texts))
+            granted = ACTIONS - excluded - (set() if covers_buckets else s3.OBJECT_ACL_ACTIONS)
             more = sorted(ACTIONS - granted - s3.matched_by(texts))
             statement["NotAction"] = _unique([*texts, *more, *_OTHER_SERVICES])
         else:
@@ -246,17 +246,19 @@ class _Translator:
         resources, excludes_resources = element_or_negation(statement, "Resource")
         self._explicit.append(statement)
         matched = ACTIONS - s3.matched_by(texts) if excludes else s3.matched_by(texts)
-        denied = s3.denied_with(matched)
+        denied = s3.denied_with(matched if excludes else s3.restricted_by(texts))
         self._imply(statement, denied - matched)
         if not excludes_resources:
             self._imply_for_buckets(statement, denied, _buckets_of(resources, is_exact=False))
             # On MinIO, bucket/name also matches the folder bucket/name/.
             folders = [f"{each}/" for each in resources if _EXACT_OBJECT.fullmatch(each)]
             self._imply(statement, ["s3:*"] if denied == ACTIONS else denied, folders)
+            buckets = [each for each in resources if "/" not in each.removesuffix("/")]
+            objects = [f"{each.removesuffix('/')}/*" for each in buckets if each[-1:] != "*"]
             if "s3:PutBucketPolicy" in denied:
-                buckets = [each for each in resources if "/" not in each.removesuffix("/")]
-                objects = [f"{each.removesuffix('/')}/*" for each in buckets if each[-1:] != "*"]
                 self._imply(statement, s3.OBJECT_ACL_WRITES, objects)
+            if "s3:GetBucketPolicy" in denied:
+                self._imply(statement, s3.OBJECT_ACL_READS, objects)
         is_general = "admin:*" not in texts if excludes else any(t.startswith("*") for t in texts)
         if is_general and statement.get("Resource") != ["*"]:
             self._imply(statement, admin.denied_by("admin:*"), ["*"])

@@ -39,6 +39,13 @@ Any one of them is sufficient. By default, an action permits only itself.
 
 _GUARDED_BY: Final = _table(
     DeleteBucketWebsite="PutBucketPolicy",
+    GetAccelerateConfiguration="GetBucketPolicy",
+    GetBucketAcl="GetBucketPolicy",
+    GetBucketLogging="GetBucketPolicy",
+    GetBucketRequestPayment="GetBucketPolicy",
+    GetBucketWebsite="GetBucketPolicy",
+    GetObjectAcl="GetBucketPolicy",
+    GetObjectVersionAcl="GetBucketPolicy",
     ListTagsForResource="GetBucketTagging",
     PutBucketAbac="PutBucketPolicy PutBucketTagging",
     PutBucketAcl="PutBucketPolicy",
@@ -66,6 +73,8 @@ _ALSO_DENIED_BY: Final = (
 )
 
 OBJECT_ACL_WRITES: Final = frozenset({"s3:PutObjectAcl", "s3:PutObjectVersionAcl"})
+OBJECT_ACL_READS: Final = frozenset({"s3:GetObjectAcl", "s3:GetObjectVersionAcl"})
+OBJECT_ACL_ACTIONS: Final = OBJECT_ACL_WRITES | OBJECT_ACL_READS
 
 
 def matched_by(texts: Iterable[str]) -> frozenset[str]:
@@ -80,7 +89,7 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
     Args:
         covers_buckets: Whether the statement applies to whole buckets. In MinIO, only such a
             statement can let a user make objects public. In any other statement, a wildcard
-            therefore does not grant the actions that set object ACLs.
+            therefore does not grant the actions on object ACLs.
     """
     texts = list(texts)
     matched, named = matched_by(texts), {text.lower() for text in texts}
@@ -90,10 +99,21 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
             return not matched.isdisjoint(_GRANTED_BY.get(action, (action,)))
         if action.lower() in named:
             return True
-        is_in_scope = covers_buckets or action not in OBJECT_ACL_WRITES
+        is_in_scope = covers_buckets or action not in OBJECT_ACL_ACTIONS
         return is_in_scope and action in matched and _GUARDED_BY[action] <= matched
 
     return frozenset(filter(is_granted, ACTIONS))
+
+
+def restricted_by(texts: Iterable[str]) -> frozenset[str]:
+    """Returns the actions that patterns match when they take permissions away.
+
+    MinIO has a separate action for deleting CORS rules, which ``s3:PutBucketCORS`` covers in S3.
+    """
+    texts = list(texts)
+    patterns = (Pattern(text, has_variables=False, ignores_case=True) for text in texts)
+    is_matched = any(pattern.matches("s3:DeleteBucketCors") for pattern in patterns)
+    return matched_by(texts) | ({"s3:PutBucketCORS"} if is_matched else set())
 
 
 def denied_with(actions: frozenset[str]) -> frozenset[str]:

@@ -12,6 +12,7 @@ from rucket.service.authorization.decision import Decision, Reason, decide_actio
 from rucket.service.authorization.trust_policy import authorize_assume_role
 from rucket.service.identity.earlier_identities import in_earlier_states
 from rucket.service.identity.principals import resolve_role
+from rucket.service.sessions.admin_roles import authorize_admin_role
 from rucket.service.sessions.credentials import resolve_credentials, resolve_session
 from rucket.service.sessions.issuing import (
     HOUR_S,
@@ -97,6 +98,8 @@ async def assume_role(
     source = source_session(context, caller)
     request = _with_inherited(request, source)
     role = _trusting_role(context, caller, request)
+    access = next(role_accesses(caller.access, request, role))
+    authorize_admin_role(context, access, role, source.origin.account_root_id)
     with context.index.snapshot() as snapshot:
         in_earlier_states(context, snapshot, lambda each: _trusting_role(each, caller, request))
     if any(link.role_id == role.role_id for link in source.links):

@@ -10,6 +10,7 @@ import msgspec
 
 from rucket.model.buckets.delegation import Delegation, Delegator
 from rucket.model.errors import AccessDenied
+from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import PrincipalContext, claim_values
@@ -17,7 +18,8 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.service_key_permissions import user_id_of
 from rucket.service.identity.users import SERVICE_KEY_POLICY, find_credentials
-from rucket.service.sessions.revocation import newest_subject_revocation
+from rucket.service.sessions.revocation import is_any_revoked, newest_subject_revocation
+from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
@@ -48,6 +50,7 @@ def delegation_of_caller(context: ServiceContext, access: Access) -> Delegation:
     for name, value in requester.tags:
         if stored is None or (name, value) not in stored.tags:  # This is a session tag.
             conditions[f"aws:principaltag/{name}"] = (value,)
+    is_revocable = context.index.read(cluster_version) >= GUARANTEES_VERSION
     return Delegation(
         requester.caller_arn,
         principal_id,
@@ -60,13 +63,16 @@ def delegation_of_caller(context: ServiceContext, access: Access) -> Delegation:
         limits=limits,
         conditions=tuple((key, tuple(values)) for key, values in conditions.items() if values),
         delegator=_delegator(context, requester),
+        revocations=session.revocations if session is not None and is_revocable else (),
     )
 
 
 def without_session_details(delegation: Delegation) -> Delegation:
     """Removes the values that differ between two sessions of the same caller."""
     conditions = tuple(each for each in delegation.conditions if each[0] not in _PER_SESSION_KEYS)
-    return msgspec.structs.replace(delegation, arn="", session_name="", conditions=conditions)
+    return msgspec.structs.replace(
+        delegation, arn="", session_name="", conditions=conditions, revocations=()
+    )
 
 
 def delegation_of_role(role: Requester, session_name: str) -> Delegation:
@@ -129,7 +135,12 @@ def _requester(context: ServiceContext, delegation: Delegation, now_ms: int) -> 
 
 
 def is_delegator_revoked(context: ServiceContext, delegation: Delegation) -> bool:
-    """Returns whether the person who had assumed the role has lost access since then."""
+    """Returns whether the person who had assumed the role has lost access since then.
+
+    This includes a revocation of the session, but not its expiry or the rotation of its key.
+    """
+    if context.index.read(lambda snapshot: is_any_revoked(snapshot, delegation.revocations)):
+        return True
     person = delegation.delegator
     if person is None:
         return False

@@ -12,19 +12,22 @@ does not restore its sessions.
 from __future__ import annotations
 
 import enum
+import hashlib
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import InvalidArgument, NoSuchEntity, NoSuchUser
+from rucket.model.errors import InvalidArgument, NoSuchEntity, NoSuchUser, OperatingError, S3Error
 from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import find_requester
 from rucket.service.node_versions import require_version
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin
 from rucket.service.sessions.web_tokens import is_subject
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.service_keys import PROPERTIES, SERVICE_KEY
-from rucket.state.credentials.session_kinds import REVOCATION
+from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, REVOCATION
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn
 from rucket.state.iam.user_facts import DELETION, DISABLED, INACTIVE_KEY
@@ -32,6 +35,9 @@ from rucket.state.regions.entities import find_entity
 from rucket.state.rows import find_access_key
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rucket.model.buckets.delegation import Revocable
     from rucket.model.entities import EntityKey
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
@@ -70,9 +76,8 @@ def newest_revocation(snapshot: Snapshot, link: Link, origin: KeyOrigin | WebOri
         if (service_key := SERVICE_KEY.get(snapshot, origin.access_key_id)) is not None:
             keys.append(PROPERTIES["is_disabled"].key(origin.access_key_id, service_key.instance))
     elif origin is not None:
-        names = origin.subject, origin.claim("preferred_username"), origin.claim("email")
         keys.append(REVOCATION.key(Scope.ISSUER, origin.issuer))
-        keys += _subject_keys(origin.issuer, names)
+        keys += _subject_keys(origin.issuer, _names_of(origin))
     if origin is not None:
         keys += [DISABLED.key(origin.account_root_id), DELETION.key(origin.account_root_id)]
     return max([created_hlc, *(_written_hlc(snapshot, key) for key in keys)])
@@ -90,6 +95,43 @@ def is_revoked(snapshot: Snapshot, claims: SessionClaims) -> bool:
         or newest_revocation(snapshot, link, None if number else claims.origin) > link.seen_hlc
         for number, link in enumerate(claims.links)
     )
+
+
+def revocations_of(claims: SessionClaims) -> tuple[Revocable, ...]:
+    """Returns the revocations of a session, user, role or issuer that would end a session."""
+    origin, seen_hlc = claims.origin, claims.links[0].seen_hlc
+    found: list[Revocable] = [
+        (Scope.USER.value, origin.user_id, seen_hlc)
+        if isinstance(origin, KeyOrigin)
+        else (Scope.ISSUER.value, origin.issuer, seen_hlc)
+    ]
+    for link in claims.links:
+        found.append((Scope.SESSION.value, link.access_key_id, 0))
+        if link.role_id:
+            found.append((Scope.ROLE.value, link.role_id, link.seen_hlc))
+    return tuple(found)
+
+
+def is_any_revoked(snapshot: Snapshot, revocations: Iterable[Revocable]) -> bool:
+    """Returns whether any result of `revocations_of` has happened."""
+    return any(
+        _written_hlc(snapshot, REVOCATION.key(scope, name)) > seen_hlc
+        for scope, name, seen_hlc in revocations
+    )
+
+
+async def record_subject(context: ServiceContext, origin: WebOrigin) -> None:
+    """Records the names by which a person can be revoked, at that person's first sign-in."""
+    digests = {_digest(origin.issuer, name) for name in filter(is_subject, _names_of(origin))}
+    with context.index.snapshot() as snapshot:
+        if cluster_version(snapshot) < KNOWN_SUBJECT.since_version:
+            return
+        missing = [each for each in sorted(digests) if not KNOWN_SUBJECT.get(snapshot, each)]
+    if missing:
+        writes = tuple(KNOWN_SUBJECT.write(each, value=True) for each in missing)
+        # A full disk must not prevent the sign-in. Revocations do not depend on the record.
+        with suppress(S3Error, OperatingError):
+            await context.commits.commit(PutEntities(new_commit_id(context), writes))
 
 
 def user_id_of(requester: Requester) -> str:
@@ -145,6 +187,7 @@ async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str
 
     Raises:
         InvalidArgument: The issuer is not in the settings, or the subject is invalid.
+        NoSuchEntity: No sign-in of the subject is known. The revocation is stored nevertheless.
     """
     if issuer not in context.settings.issuers:
         known = ", ".join(context.settings.issuers) or "none"
@@ -153,6 +196,7 @@ async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str
         await _revoke(context, Scope.ISSUER, issuer)
     elif is_subject(subject):
         await _revoke(context, Scope.SUBJECT, _subject_id(issuer, subject))
+        context.index.read(lambda snapshot: _check_is_known(snapshot, issuer, subject))
     else:
         raise InvalidArgument(
             "The subject is invalid. It must be the value of the `sub`, `preferred_username` or "
@@ -164,6 +208,24 @@ async def _revoke(context: ServiceContext, scope: Scope, name: str) -> None:
     context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
     write = REVOCATION.write(scope.value, value=True, name=name)
     committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
+
+
+def _check_is_known(snapshot: Snapshot, issuer: str, subject: str) -> None:
+    is_recorded = cluster_version(snapshot) >= KNOWN_SUBJECT.since_version
+    if is_recorded and not KNOWN_SUBJECT.get(snapshot, _digest(issuer, subject)):
+        raise NoSuchEntity(
+            f"No sign-in from {issuer} is recorded for the subject {subject!r}. Compare the "
+            "spelling with actor.session.origin in the audit log. If the spelling is correct, the "
+            "subject's sessions have ended, because the revocation was stored."
+        )
+
+
+def _names_of(origin: WebOrigin) -> tuple[str, ...]:
+    return origin.subject, origin.claim("preferred_username"), origin.claim("email")
+
+
+def _digest(issuer: str, subject: str) -> str:
+    return hashlib.sha256(_subject_id(issuer, subject).encode()).hexdigest()
 
 
 def _subject_keys(issuer: str, names: tuple[str, ...]) -> list[EntityKey]:

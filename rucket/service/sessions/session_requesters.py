@@ -18,7 +18,7 @@ from rucket.policy.requester import (
 )
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.users import find_credentials
-from rucket.service.sessions.revocation import user_id_of
+from rucket.service.sessions.revocation import revocations_of, user_id_of
 from rucket.service.sessions.tokens import KeyOrigin
 
 if TYPE_CHECKING:
@@ -95,6 +95,7 @@ def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[R
         stands_for_key,
         origin=started_by,
         is_share_link=claims.links[-1].is_share_link,
+        revocations=revocations_of(claims),
     )
     tags = {key.lower(): (key, value) for key, value in (*requester.tags, *claims.tags)}
     return replace(requester, session=session, tags=tuple(tags.values())), expires_ms

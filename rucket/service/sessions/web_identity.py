@@ -28,6 +28,7 @@ from rucket.service.sessions.issuing import (
     require_sessions,
     role_accesses,
 )
+from rucket.service.sessions.revocation import record_subject
 from rucket.service.sessions.session_requesters import provider_of, web_identity_of
 from rucket.service.sessions.tokens import SessionClaims, WebOrigin
 from rucket.service.sessions.web_tokens import (
@@ -103,7 +104,9 @@ async def assume_role_with_web_identity(
     link = msgspec.structs.replace(
         session.links[0], is_sign_in=issuer.console_audience in audiences
     )
-    return await issue(context, msgspec.structs.replace(session, links=(link,)))
+    issued = await issue(context, msgspec.structs.replace(session, links=(link,)))
+    await record_subject(context, origin)
+    return issued
 
 
 def _keys_by_issuer(context: ServiceContext) -> dict[str, IssuerKeys]:

@@ -16,11 +16,13 @@ from rucket.model.bucket_settings import BUCKET_SETTINGS
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.replication import REPLICATION
 from rucket.policy.access_control_list import stored_acl
+from rucket.state.buckets.kept_keys import KEPT_KEY
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials import service_keys, session_kinds
 from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
+from rucket.state.iam.generations import FORMER_HOLDER
 from rucket.state.regions.entities import find_entity, is_denial
 from rucket.state.regions.setting_requests import SETTING_REQUEST
 from rucket.state.versions.object_lock import COMPLIANCE
@@ -39,11 +41,12 @@ _ENTITY_KINDS: Final = {
         *(_PROPERTIES["name"], _PROPERTIES["description"], service_keys.OWNED_KEY, KEY_USE),
         # A session gets its permissions from other entities, and a bucket from its own row.
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
+        *(session_kinds.KNOWN_SUBJECT, KEPT_KEY),
         SETTING_REQUEST,  # It can only restrict, through the conflict of its setting.
     ),
     AccessEffect.REVOCATION: (
         *(user_facts.DELETION, user_facts.DISABLED, user_facts.INACTIVE_KEY),
-        *(kinds.DELETED, kinds.GROUP_DISABLED, session_kinds.REVOCATION),
+        *(kinds.DELETED, kinds.GROUP_DISABLED, session_kinds.REVOCATION, FORMER_HOLDER),
         *(_PROPERTIES["is_disabled"], service_keys.DISABLED_BY),
     ),
     AccessEffect.CREDENTIAL: (

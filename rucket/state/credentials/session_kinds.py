@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from rucket.model.feature_versions import SESSIONS_VERSION
+from rucket.model.feature_versions import GUARANTEES_VERSION, SESSIONS_VERSION
 from rucket.model.records import Record
 from rucket.state.regions.entities import (
     EntityKind,
@@ -50,6 +50,17 @@ REVOCATION: Final = EntityKind(
 See `rucket.service.sessions.revocation`.
 """
 
+KNOWN_SUBJECT: Final = EntityKind(
+    112,
+    "known-subject",
+    ("digest",),
+    Codec(bool),
+    latest_or_present,
+    GUARANTEES_VERSION,
+    affects_authorization=False,
+)
+"""Marks an issuer's subject, user name or email address that has signed in, by its SHA-256."""
+
 SESSION_KINDS: Final[dict[int, EntityKind[Any]]] = {
-    kind.number: kind for kind in (SESSION_KEY, REVOCATION)
+    kind.number: kind for kind in (SESSION_KEY, REVOCATION, KNOWN_SUBJECT)
 }

@@ -1,7 +1,8 @@
 """Binds the principals of a trust policy to IDs. No I/O.
 
 A new user or role therefore does not inherit trust from a deleted one with the same name, and a
-renamed user remains trusted.
+renamed user remains trusted. A principal that has no ID yet is bound to its generation
+(`rucket.state.iam.generations`).
 
 Source: IAM User Guide, "AWS JSON policy elements: Principal".
 """
@@ -10,8 +11,16 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from rucket.state.iam.generations import (
+    DELETED_PREFIX,
+    allowed_principals,
+    as_list,
+    bind_generations,
+    replace_principals,
+    resolve_generations,
+)
 from rucket.state.iam.kinds import TRUST_POLICY, RecordType, TrustPolicy
 from rucket.state.iam.lookups import find_by_arn, find_record
 from rucket.state.rows import find_user, find_user_name, qualified_user_name
@@ -32,15 +41,15 @@ def arn_of_user(user: User) -> str:
 def bind_principals(snapshot: Snapshot, document: bytes) -> TrustPolicy:
     """Returns a valid trust policy together with the IDs of the users and roles that it allows."""
     principal_ids = {}
-    for principal in _allowed_principals(json.loads(document)):
-        for arn in _as_list(principal["AWS"]):
+    for principal in allowed_principals(json.loads(document)):
+        for arn in as_list(principal["AWS"]):
             if (role := find_by_arn(snapshot, RecordType.ROLE, arn)) is not None:
                 principal_ids[arn] = role.record_id
             elif match := _USER_ARN.fullmatch(arn):
                 user = find_user(snapshot, qualified_user_name(match[1], match[2]))
                 if user is not None and arn_of_user(user) == arn:
                     principal_ids[arn] = user.canonical_id
-    return TrustPolicy(document, principal_ids)
+    return TrustPolicy(bind_generations(snapshot, document, principal_ids), principal_ids)
 
 
 def trust_policy_of(snapshot: Snapshot, role_id: str) -> bytes | None:
@@ -51,18 +60,11 @@ def trust_policy_of(snapshot: Snapshot, role_id: str) -> bytes | None:
     trust = TRUST_POLICY.get(snapshot, role_id)
     if trust is None:
         return None
-    changed = {
-        arn: current
-        for arn, principal_id in trust.principal_ids.items()
-        if (current := _current_name(snapshot, principal_id)) != arn
-    }
-    if not changed:
-        return trust.document
-    policy = json.loads(trust.document)
-    for principal in _allowed_principals(policy):
-        names = [changed.get(name, name) for name in _as_list(principal["AWS"])]
-        principal["AWS"] = names if isinstance(principal["AWS"], list) else names[0]
-    return json.dumps(policy).encode()
+    ids = trust.principal_ids
+    document = resolve_generations(snapshot, trust.document, ids)
+    return replace_principals(
+        document, lambda arn: _current_name(snapshot, ids[arn]) if arn in ids else arn
+    )
 
 
 def _current_name(snapshot: Snapshot, principal_id: str) -> str:
@@ -70,22 +72,4 @@ def _current_name(snapshot: Snapshot, principal_id: str) -> str:
     if name is not None and (user := find_user(snapshot, name)) is not None and user.iam:
         return arn_of_user(user)
     role = find_record(snapshot, principal_id)
-    return f"arn:aws:iam::aws:deleted/{principal_id}" if role is None else role.arn
-
-
-def _allowed_principals(policy: dict[str, Any]) -> list[dict[str, Any]]:
-    """Returns the principals of Allow statements.
-
-    Deny statements are not bound to IDs, so they continue to match by name.
-    """
-    return [
-        statement["Principal"]
-        for statement in _as_list(policy["Statement"])
-        if statement.get("Effect") == "Allow"
-        and isinstance(statement.get("Principal"), dict)
-        and "AWS" in statement["Principal"]
-    ]
-
-
-def _as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [value]
+    return DELETED_PREFIX + principal_id if role is None else role.arn

@@ -114,6 +114,9 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (78, "service-key-disabled-by"): True,
     (95, "group-disabled"): True,
     (110, "setting-request"): SettingRequest(b"digest", seen={"us": 7}),
+    (111, "former-name-holder"): True,
+    (112, "known-subject"): True,
+    (113, "kept-key"): 7,
     (999, "membership"): Membership("admin"),
 }
 """A value of each kind. The numbers are on disk, so an entry must never change."""

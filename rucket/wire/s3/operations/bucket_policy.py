@@ -24,9 +24,11 @@ from rucket.policy.bucket_policy import (
     check_policy,
 )
 from rucket.service.authorization.acl_modes import is_public
+from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
+from rucket.state.iam.generations import resolve_generations
 from rucket.wire.s3.objects import mc_anonymous
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
@@ -40,10 +42,13 @@ _NO_CONTENT = 204
 
 
 async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
-    """Returns the policy exactly as it was uploaded."""
+    """Returns the policy as it was uploaded, unless it names a reused or deleted user or role."""
     bucket = bucket_of(context, request, "GetBucketPolicy")
     document = bucket.configurations.get(POLICY)
-    if document is None and mc_anonymous.misses_public_acl(request, bucket):
+    if document is not None:
+        with context.index.snapshot() as snapshot:
+            document = resolve_generations(snapshot, document)
+    elif await mc_anonymous.misses_public_access(request, context, bucket):
         document = mc_anonymous.PUBLIC_ACL_NOTICE
     if document is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
@@ -68,7 +73,9 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
                 "Public policies are not allowed, because BlockPublicPolicy is enabled on this "
                 "bucket."
             )
-        await buckets.put_configuration(context, bucket, POLICY, document)
+        with context.index.snapshot() as snapshot:
+            stored = bind_bucket_policy(snapshot, document, bucket.configurations.get(POLICY))
+        await buckets.put_configuration(context, bucket, POLICY, stored)
 
     await retry_if_overtaken(store)
     return S3Response(_NO_CONTENT)
@@ -82,7 +89,7 @@ async def delete_bucket_policy(request: S3Request, context: ServiceContext) -> S
             context, bucket_of(context, request, "DeleteBucketPolicy"), POLICY
         )
     )
-    if mc_anonymous.misses_public_acl(request, bucket):
+    if await mc_anonymous.misses_public_access(request, context, bucket):
         await mc_anonymous.ignore_public_acls(request, context)
     return S3Response(_NO_CONTENT)
 

@@ -55,6 +55,17 @@ _CASES = [
     ([_allow("s3:*"), _deny("s3:DeleteObject")], "s3:DeleteObjectVersion", f"{_S3}b/k", False),
     ([_allow("s3:*"), _deny("s3:PutBucketPolicy")], "s3:PutBucketAcl", f"{_S3}b", False),
     ([_allow("s3:*")], "s3:PutBucketAbac", f"{_S3}b", True),
+    ([_allow("s3:Get*")], "s3:GetObjectAcl", f"{_S3}b/k", True),
+    ([_allow("s3:GetObject*")], "s3:GetObjectAcl", f"{_S3}b/k", False),
+    ([_allow("s3:*", f"{_S3}b/home/*")], "s3:GetObjectAcl", f"{_S3}b/home/k", False),
+    ([_allow("s3:*"), _deny("s3:GetBucketPolicy")], "s3:GetBucketAcl", f"{_S3}b", False),
+    (
+        [_allow("s3:*"), _deny("s3:GetBucketPolicy", f"{_S3}b")],
+        "s3:GetObjectAcl",
+        f"{_S3}b/k",
+        False,
+    ),
+    ([_allow("s3:*"), _deny("s3:DeleteBucketCors")], "s3:PutBucketCORS", f"{_S3}b", False),
     ([_allow("s3:PutBucketA*", f"{_S3}b")], "s3:PutBucketAbac", f"{_S3}b", False),
     ([_allow("s3:*"), _deny("s3:PutBucketPolicy")], "s3:PutBucketAbac", f"{_S3}b", False),
     ([_allow("s3:*"), _deny("s3:PutBucketTagging")], "s3:PutBucketAbac", f"{_S3}b", False),
@@ -116,7 +127,8 @@ def test_a_claim_is_kept_only_where_its_absence_prevents_a_grant() -> None:
         ("StringEquals", "aws:principaltype", "Anonymous", ""),
         ("ForAllValues:StringNotEquals", "s3:RequestObjectTagKeys", "k", "Allow Deny"),
         ("ForAnyValue:StringNotLike", "s3:RequestObjectTagKeys", "k", "Allow Deny"),
-        ("ForAllValues:StringEquals", "s3:RequestObjectTagKeys", "k", ""),
+        # MinIO also tests the tags of an object that is read.
+        ("ForAllValues:StringEquals", "s3:RequestObjectTagKeys", "k", "Allow"),
         ("BinaryEquals", "aws:Referer", "dg==", "Allow Deny"),
         ("NumericLessThan", "s3:signatureAge", 1000, "Allow"),
         ("StringLike", "s3:prefix", "home/*", "Allow"),
@@ -177,3 +189,27 @@ def test_an_invalid_policy_is_refused(document: bytes) -> None:
 def test_the_policy_of_an_unrestricted_service_account_is_empty() -> None:
     assert is_empty_policy(b'{"Version": "", "Statement": null}')
     assert not is_empty_policy(_policy(_ADMIN))
+
+
+@pytest.mark.parametrize(
+    ("effect", "action", "operator", "key", "is_refused"),
+    [
+        (_allow, "GetObject", "StringEquals", "ExistingObjectTag/a", False),
+        (_allow, "PutObjectTagging", "StringEquals", "ExistingObjectTag/a", True),
+        (_allow, "PutObjectRetention", "StringEquals", "ExistingObjectTag/a", True),
+        (_deny, "PutObject", "StringEquals", "ExistingObjectTag/a", True),
+        (_allow, "PutObject", "StringEquals", "RequestObjectTag/a", False),
+        (_deny, "GetObject", "StringEquals", "RequestObjectTag/a", True),
+        (_allow, "GetObject", "StringNotEquals", "RequestObjectTag/a", True),
+        (_allow, "PutObjectRetention", "StringEquals", "object-lock-mode", False),
+        (_allow, "PutObjectLegalHold", "StringEquals", "object-lock-legal-hold", True),
+        (_deny, "PutObjectLegalHold", "StringEquals", "object-lock-legal-hold", False),
+        (_deny, "PutObjectLegalHold", "StringNotEquals", "object-lock-legal-hold", True),
+    ],
+)
+def test_a_tag_or_lock_condition_is_refused_where_it_could_allow_more_than_on_minio(
+    effect, action, operator, key, is_refused
+):
+    statement = effect(f"s3:{action}", Condition={operator: {f"s3:{key}": "x"}})
+
+    assert bool(translate_policy(_policy(statement)).losses) == is_refused

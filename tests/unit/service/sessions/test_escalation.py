@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.unit.service.sessions.store import (
+    Caller,
     has_admin_access,
     members,
     policy,
@@ -135,3 +136,35 @@ def test_a_trust_policy_follows_a_rename_that_changes_only_the_case(store: Store
     role = store.role("reader", Principal={"AWS": f"arn:aws:iam::{store.account}:user/ada"})
     store.root.do("UpdateUser", UserName="ada", NewUserName="Ada")
     assert ada.assume(role) == "ok"
+
+
+@pytest.mark.parametrize("trusted", ["root", "user/ann"])
+def test_iam_permissions_do_not_reach_a_role_with_admin_actions(store, trusted):
+    store.root.do("CreateUser", UserName="ann")
+    principal = {"AWS": f"arn:aws:iam::{store.account}:{trusted}"}
+    role = store.role("admin", policy({"Action": "admin:*", "Resource": "*"}), Principal=principal)
+    manager = store.user("manager", policy({"Action": "*", "Resource": "*"}, _ADMIN))
+    assuming = policy({"Action": "sts:*", "Resource": "*"})
+    manager.do("PutUserPolicy", UserName="ann", PolicyName="own", PolicyDocument=assuming)
+    key = manager.do("CreateAccessKey", UserName="ann")
+    ann = Caller(store, key["AccessKeyId"], key["SecretAccessKey"])
+
+    assert [ann.assume(role), manager.assume(role)] == ["AccessDenied"] * 2
+
+    # The manager can create no key for a user who has an admin action.
+    action = "admin:AssumeAdminRole" if trusted == "root" else "admin:GetOverview"
+    document = policy({"Action": action, "Resource": "*"})
+    store.root.do("PutUserPolicy", UserName="ann", PolicyName="admin", PolicyDocument=document)
+    assert ann.assume(role) == "ok"
+
+
+def test_a_detour_through_another_account_does_not_reach_a_role_with_admin_actions(store):
+    everything = policy({"Action": "*", "Resource": "*"})
+    other = store.alice.do("GetCallerIdentity")["Account"]
+    role = store.role("admin", policy(_ADMIN), Principal={"AWS": other})
+    trust = policy({"Action": "sts:*", "Principal": {"AWS": store.account}})
+    detour = store.alice.do("CreateRole", RoleName="via", AssumeRolePolicyDocument=trust)["Arn"]
+    store.alice.do("PutRolePolicy", RoleName="via", PolicyName="own", PolicyDocument=everything)
+
+    assert store.user("manager", everything).session(RoleArn=detour).assume(role) == "AccessDenied"
+    assert store.alice.assume(role) == "ok"

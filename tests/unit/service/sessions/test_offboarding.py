@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from rucket.ports.index import Table
+from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.service.sessions.store import ISSUER, Caller, policy, reading
 
 KEYS = "/_admin/v1/service-keys"
@@ -184,3 +186,23 @@ def test_a_deactivated_access_key_cannot_return_as_a_service_key(store):
     user.do("DeleteAccessKey", **key)
 
     assert user.request("POST", KEYS, json.dumps(chosen).encode()).answer.status == 403
+
+
+def test_revoking_a_subject_that_never_signed_in_is_reported(store):
+    person = store.sign_in(store.id_token(sub="42", email="zoe@example.com"))
+    store.restart()
+
+    assert store.revoke(issuer=ISSUER, subject="zoe@exmaple.com") == 404
+
+    assert person.get() == "ok"
+
+
+def test_a_revocation_also_ends_sessions_that_predate_the_record_of_subjects(store):
+    store.node.index.put(Table.META, CLUSTER_VERSION, (8).to_bytes(2))
+    person = store.sign_in(store.id_token())
+    assert store.revoke(issuer=ISSUER, subject="unknown") == 200
+    store.node.index.put(Table.META, CLUSTER_VERSION, (9).to_bytes(2))
+
+    assert store.revoke(issuer=ISSUER, subject="ada") == 404
+
+    assert person.get() == "InvalidToken"

@@ -314,3 +314,26 @@ def test_repeating_a_rule_in_a_new_session_changes_nothing_while_the_rule_works(
     assert not is_replicated(store, "denied")
     stored_by(bea, "fourth")
     assert is_replicated(store, "renewed")
+
+
+@pytest.mark.parametrize("scope", ["access_key_id", "parent", "user", "role_arn", "issuer"])
+def test_a_rule_stops_when_the_session_that_stored_it_is_revoked(store, scope):
+    store.group("team", policy(allow("*")))
+    role, ann = store.role("job", policy(allow("*"))), store.user("ann", policy(allow("*")))
+
+    def store_rule():
+        is_web = scope == "issuer"
+        parent = store.sign_in(store.id_token(groups=["team"])) if is_web else ann.session()
+        session = parent.session(RoleArn=role)
+        assert put_rule(session) == "ok"
+        return parent.key if scope == "parent" else session.key
+
+    key = store_rule()
+    assert store.revoke(access_key_id=ann.session().key) == 200
+    assert is_replicated(store, "before")
+    selection = {"user": f"{store.account}/ann", "role_arn": role, "issuer": ISSUER}
+    name = scope if scope in selection else "access_key_id"
+    assert store.revoke(**{name: selection.get(scope, key)}) == 200
+    assert not is_replicated(store, "revoked")
+    store_rule()
+    assert is_replicated(store, "stored-again")

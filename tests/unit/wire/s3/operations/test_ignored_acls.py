@@ -150,3 +150,23 @@ def test_mc_reports_and_closes_a_bucket_with_a_public_acl(store):
 
     assert store.nobody.get() == store.nobody.put() == "AccessDenied"
     assert _send(clerk, "GET", "/data?policy", mc).status == 404
+
+
+@pytest.mark.parametrize("state", ["current", "noncurrent", "unexamined"])
+def test_mc_does_not_call_a_bucket_with_a_public_object_private(store, state, monkeypatch):
+    mc = {"user-agent": "MinIO (linux; amd64) minio-go/v7.0.90 mc/RELEASE.2025-08-13T08-35-41Z"}
+    assert _send(store.root, "GET", "/data?policy", mc).status == 404
+    _send(store.root, "PUT", "/data/b/1?acl", _PUBLIC)
+    if state == "noncurrent":
+        enable = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+        store.root.request("PUT", "/data?versioning", enable)
+        store.root.put("b/1")
+    elif state == "unexamined":
+        monkeypatch.setattr("rucket.wire.s3.objects.mc_anonymous._VERSIONS_EXAMINED_MAX", 1)
+
+    assert _send(store.root, "GET", "/data?policy", mc).status == 200
+    assert store.nobody.get("b/1?versionId=null") == "ok"
+
+    assert _send(store.root, "DELETE", "/data?policy", mc).status == 204
+    assert store.nobody.get("b/1?versionId=null") == "AccessDenied"
+    assert _send(store.root, "GET", "/data?policy", mc).status == 404

@@ -303,3 +303,45 @@ def test_a_replication_rule_cannot_copy_the_other_spelling_of_a_denied_key(
         "</ReplicationConfiguration>"
     )
     assert app.request("PUT", "/data?replication", document.encode()).code == expected
+
+
+@pytest.mark.parametrize("is_deny", [True, False])
+@pytest.mark.parametrize("pattern", ["*/private/*", "?private/*"])
+def test_a_wildcard_in_a_restriction_matches_a_stripped_slash(store, pattern, is_deny):
+    rules = [_rule("Allow", f"data/{pattern}", "NotResource")]
+    if is_deny:
+        rules = [_rule("Allow", "data/*"), _rule("Deny", f"data/{pattern}")]
+    app = store.user("app", json.dumps({"Statement": rules}))
+    _convert(store, strip_leading_slashes=True)
+
+    assert {app.put("/private/a"), app.put("private/a")} == {"AccessDenied"}
+    assert app.put("/public/a") == "ok"
+
+
+def test_a_wildcard_in_a_denied_listing_prefix_matches_a_stripped_slash(store):
+    condition = {"StringLike": {"s3:prefix": ["*/private/*", "*/*/*"]}}
+    rules = [_rule("Allow", "data"), _rule("Deny", "data", Condition=condition)]
+    app = store.user("app", json.dumps({"Statement": rules}))
+    _convert(store, strip_leading_slashes=True)
+
+    assert app.request("GET", "/data?prefix=private/").code == "AccessDenied"
+    assert app.request("GET", "/data?prefix=public/").code == "ok"
+
+
+@pytest.mark.parametrize("operation", ["delete", "batch", "rename"])
+def test_repeating_the_removal_of_a_key_with_a_slash_spares_the_key_without_it(store, operation):
+    store.root.request("PUT", "/data//a/1", b"literal")
+    _convert(store, strip_leading_slashes=True)
+
+    for _ in range(2):
+        if operation == "batch":
+            _delete(store.root, "/a/1")
+        elif operation == "delete":
+            store.root.request("DELETE", "/data//a/1")
+        else:
+            store.root.request(
+                "PUT", "/data/c?renameObject", **{"x-amz-rename-source": "data//a/1"}
+            )
+        store.restart()
+
+        assert [store.root.get("a/1"), store.root.get("/a/1")] == ["ok", "NoSuchKey"]

@@ -1,0 +1,162 @@
+"""A user or role does not inherit the grants of an earlier holder of its name."""
+
+import json
+from urllib.parse import unquote
+
+import pytest
+
+from rucket.ports.index import Table
+from rucket.service.declarations.applying import apply_declarations
+from rucket.service.declarations.plan import Declarations, DeclaredBucket, DeclaredUser
+from rucket.state.cluster_version import CLUSTER_VERSION
+from tests.unit.service.sessions.store import Caller, policy, reading
+
+DENIED = "AccessDenied"
+
+
+def grant(arn, effect="Allow", bucket="data"):
+    resource = f"arn:aws:s3:::{bucket}/*"
+    statement = {"Principal": {"AWS": arn}, "Action": "s3:GetObject", "Resource": resource}
+    return policy({"Effect": effect, **statement})
+
+
+def put_policy(store, document):
+    return store.root.request("PUT", "/data?policy", document.encode()).code
+
+
+def stored_policy(store):
+    return store.root.request("GET", "/data?policy").answer.body.decode()
+
+
+def arn_of(store, name):
+    service = "sts" if name.startswith("assumed-role/") else "iam"
+    return f"arn:aws:{service}::{store.account}:{name}"
+
+
+def delete_user(store, name, user):
+    store.root.do("DeleteAccessKey", UserName=name, AccessKeyId=user.key)
+    store.root.do("DeleteUser", UserName=name)
+
+
+@pytest.mark.parametrize("is_policy_first", [False, True])
+@pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
+def test_a_bucket_policy_grants_nothing_to_a_successor_until_it_is_stored_again(
+    store, name, is_policy_first
+):
+    document, is_user = grant(arn_of(store, name)), name.startswith("user/")
+    if is_policy_first:
+        assert put_policy(store, document) == "ok"
+    for generation in range(3):
+        caller = store.user("ann") if is_user else store.root.session(RoleArn=store.role("ann"))
+        if generation or not is_policy_first:
+            assert caller.get() == DENIED
+            assert put_policy(store, document) == "ok"
+        assert caller.get() == "ok"
+        assert json.loads(stored_policy(store)) == json.loads(document)
+        if is_user:
+            delete_user(store, "ann", caller)
+        else:
+            store.root.do("DeleteRole", RoleName="ann")
+        store.restart()
+        assert "arn:aws:iam::aws:deleted/" in stored_policy(store)
+
+
+def test_editing_a_policy_or_repeating_its_text_does_not_renew_a_deleted_users_grant(store):
+    ann, document = store.user("ann"), grant(arn_of(store, "user/ann"))
+    put_policy(store, document)
+    delete_user(store, "ann", ann)
+
+    assert put_policy(store, document) == "MalformedPolicy"
+    successor = store.user("ann")
+    assert put_policy(store, stored_policy(store)) == "ok"
+
+    assert successor.get() == DENIED
+
+
+def test_renaming_passes_no_grant_to_another_user(store):
+    ann, bea = store.user("ann"), store.user("bea")
+    put_policy(store, grant(arn_of(store, "user/ann")))
+    store.root.do("UpdateUser", UserName="ann", NewUserName="away")
+    store.root.do("UpdateUser", UserName="away", NewUserName="ann")
+    assert ann.get() == "ok"
+
+    store.root.do("UpdateUser", UserName="ann", NewUserName="away")
+    store.root.do("UpdateUser", UserName="bea", NewUserName="ann")
+
+    assert bea.get() == DENIED
+
+
+def test_a_refused_deletion_keeps_the_grant(store):
+    role = store.role("job", reading("b/"))
+    put_policy(store, grant(role))
+
+    assert store.root.call("DeleteRole", RoleName="job").code == "DeleteConflict"
+
+    assert store.root.session(RoleArn=role).get() == "ok"
+    assert stored_policy(store) == grant(role)
+
+
+def test_a_deny_and_a_grant_to_the_account_apply_to_a_successor(store):
+    ann = store.user("ann")
+    put_policy(store, grant(arn_of(store, "user/ann"), "Deny"))
+    delete_user(store, "ann", ann)
+    assert store.user("ann", reading("")).get() == DENIED
+
+    store.alice.do("CreateUser", UserName="cy")
+    store.alice.do("DeleteUser", UserName="cy")
+    put_policy(store, grant(store.alice.do("GetCallerIdentity")["Account"]))
+    assert store.user("cy", reading(""), store.alice).get() == "ok"
+
+
+def test_a_simulated_draft_applies_to_the_current_holder_of_a_name(store):
+    delete_user(store, "ann", store.user("ann"))
+    store.user("ann")
+    request = {"action": "s3:GetObject", "bucket": "data", "key": "a/1"}
+    request |= {"user": f"{store.account}/ann", "policy": grant(arn_of(store, "user/ann"))}
+
+    response = store.root.request(
+        "POST", "/_admin/v1/policy/simulate", json.dumps(request).encode()
+    )
+
+    assert json.loads(response.answer.body)["allowed"]
+
+
+def test_a_trust_policy_that_predates_a_user_trusts_only_that_user(store):
+    role = store.role("job", Principal={"AWS": arn_of(store, "user/ann")})
+    original = unquote(store.root.do("GetRole", RoleName="job")["AssumeRolePolicyDocument"])
+    ann = store.user("ann")
+    assert ann.assume(role) == "ok"
+    delete_user(store, "ann", ann)
+    successor = store.user("ann")
+    assert successor.assume(role) == DENIED
+
+    delete_user(store, "ann", successor)
+    store.root.do("UpdateAssumeRolePolicy", RoleName="job", PolicyDocument=original)
+    assert store.user("ann").assume(role) == "ok"
+
+
+def test_a_restart_does_not_give_a_declared_grant_to_a_successor(store, caplog):
+    def start(bucket):
+        document = grant(arn_of(store, "user/ann"), bucket=bucket).encode()
+        declared = DeclaredBucket(bucket, documents={"policy": document})
+        declarations = Declarations((declared,), users=(DeclaredUser("ann"),))
+        store.runner.run(apply_declarations(store.gateway, declarations))
+        store.root.request("PUT", f"/{bucket}/a", b"x")
+        key = store.root.do("CreateAccessKey", UserName="ann")
+        ann = Caller(store, key["AccessKeyId"], key["SecretAccessKey"])
+        code = ann.request("GET", f"/{bucket}/a").code
+        delete_user(store, "ann", ann)
+        return code
+
+    assert [start("first"), start("second"), start("data")] == ["ok"] * 3
+    assert "differs" not in caplog.text
+    assert start("first") == DENIED
+    assert "differs" in caplog.text
+
+
+def test_nothing_is_recorded_before_the_upgrade_is_finalized(store):
+    store.node.index.put(Table.META, CLUSTER_VERSION, (8).to_bytes(2))
+    delete_user(store, "ann", store.user("ann"))
+    ann, document = store.user("ann"), grant(arn_of(store, "user/ann"))
+
+    assert [put_policy(store, document), ann.get(), stored_policy(store)] == ["ok", "ok", document]

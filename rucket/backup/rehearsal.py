@@ -27,6 +27,11 @@ if TYPE_CHECKING:
 _ROW_COPY_COUNT: Final = 3
 """Rows take space in the index and in the log, and the store keeps space for a checkpoint."""
 
+_INTERVALS_MAX: Final = 2
+"""A backup is outdated at the same age at which `RucketBackupOverdue` fires."""
+
+_HOUR_S: Final = 3600
+
 
 @dataclass(slots=True)
 class Rehearsal:
@@ -53,6 +58,39 @@ class Rehearsal:
     def has_failed(self) -> bool:
         """Whether anything could not be restored or read."""
         return bool(self.problems or self.versions.failed_count)
+
+
+@dataclass(frozen=True, slots=True)
+class Expectations:
+    """What a backup must satisfy besides being intact.
+
+    Attributes:
+        age_s_max: the greatest acceptable age, or None for any age.
+        allows_empty: whether a backup without any object versions is acceptable.
+    """
+
+    age_s_max: float | None
+    allows_empty: bool
+
+    def problems(self, result: Rehearsal) -> list[str]:
+        """Describes the expectations that a rehearsed backup does not meet."""
+        found, versions = [], result.versions
+        if self.age_s_max is not None and result.age_s > self.age_s_max:
+            found.append(
+                f"the backup is older than {self.age_s_max / _HOUR_S:g} h. Check the backup job, "
+                "or pass a greater --max-age"
+            )
+        is_empty = not (result.has_failed or versions.verified_count or versions.not_checked)
+        if is_empty and not self.allows_empty:
+            found.append(
+                "an empty backup proves nothing. Create a new backup, or pass --allow-empty"
+            )
+        return found
+
+
+def default_age_s_max(settings: Settings, name: str) -> float | None:
+    """Returns the age limit of the newest backup. A backup that is chosen by name has no limit."""
+    return None if name else _INTERVALS_MAX * settings.backup.interval_s
 
 
 async def rehearse(

@@ -194,11 +194,38 @@ def test_every_version_is_verified_or_reported_as_not_checked(tmp_path, target, 
 def test_an_older_backup_without_objects_proves_nothing(tmp_path, target, saved, capsys):
     oldest = min(target.glob("backups/*")).name
 
-    assert main([*save_secrets(tmp_path, saved), "--backup", oldest, "--strict"]) == 1
+    assert main([*save_secrets(tmp_path, saved), "--backup", oldest]) == 1
 
     output = capsys.readouterr().out
     assert oldest in output
     assert "not checked  the backup contains no objects" in output
+    assert rehearse(tmp_path, saved, "--backup", oldest, "--allow-empty")["status"] == "incomplete"
+
+
+@pytest.mark.slow
+def test_an_outdated_backup_fails_unless_its_age_or_its_name_is_given(tmp_path, target, saved):
+    files, backup = _newest(target)
+    write_backup_manifest(files, replace(backup, created_ms=backup.created_ms - 49 * 3_600_000))
+
+    assert "older than 48 h" in _problems(rehearse(tmp_path, saved, code=1))
+    rehearse(tmp_path, saved, "--max-age", "3d")
+    rehearse(tmp_path, saved, "--backup", backup.name)
+
+
+@pytest.mark.slow
+def test_a_key_file_counts_only_if_a_copy_is_supplied(tmp_path, saved):
+    original, copy = tmp_path / "nodes.key", tmp_path / "saved.key"
+    for file in (original, copy):
+        file.touch(0o600)
+        file.write_text(_ENCRYPTION["master_key"])
+    saved["storage.encryption"] = {"key_file": str(original), "kms_keys": _ENCRYPTION["kms_keys"]}
+
+    assert "--key-file" in _problems(rehearse(tmp_path, saved, code=1))
+    assert main([*save_secrets(tmp_path, saved), "--key-file", str(original)]) == 2
+    report = rehearse(tmp_path, saved, "--key-file", str(copy))
+    assert report["versions"]["verified_count"] == _READABLE_COUNT
+    copy.write_text("4d" * 32)
+    assert "not configured" in _problems(rehearse(tmp_path, saved, "--key-file", str(copy), code=1))
 
 
 @pytest.mark.slow

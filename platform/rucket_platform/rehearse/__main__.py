@@ -15,7 +15,7 @@ import msgspec
 
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError
-from rucket_platform.rehearse.outcome import describe, format_duration
+from rucket_platform.rehearse.outcome import Outcome, describe
 from rucket_platform.rehearse.scratch_server import rehearse_region
 from rucket_platform.rehearse.secrets_file import read_secrets
 
@@ -36,19 +36,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> ExitCode:
     secrets = read_secrets(options.file)
     regions = _select_regions(secrets, options)
+    if options.key_file is not None:
+        regions = _with_key_file(regions, options.key_file)
     if options.write_settings is not None:
         (region,) = regions.values()
         _write_settings(region, options)
         return ExitCode.PASSED
     reports = {}
     for name, region in regions.items():
-        sys.stderr.write(f"restoring {region.backup_target} in {options.scratch_dir} …\n")
-        outcome = rehearse_region(region, options.backup, options.scratch_dir)
-        if options.max_age is not None and (outcome.age_s or 0) > options.max_age:
-            outcome.problems.append(
-                f"the backup is older than --max-age ({format_duration(options.max_age)}). Check "
-                "the region's backup job"
-            )
+        outcome = _rehearse(region, options)
         reports[name] = {"status": outcome.status, **msgspec.to_builtins(outcome)}
         if not options.json:
             sys.stdout.write(describe(name, outcome))
@@ -64,6 +60,35 @@ def _run(options: argparse.Namespace) -> ExitCode:
     accepted = {"passed"} if options.strict else {"passed", "incomplete"}
     has_passed = all(each["status"] in accepted for each in reports.values())
     return ExitCode.PASSED if has_passed else ExitCode.FAILED
+
+
+def _rehearse(region: SavedRegion, options: argparse.Namespace) -> Outcome:
+    if region.key_file and options.key_file is None:
+        problem = (
+            f"the master keys are in {region.key_file} on the nodes, and not in the secrets file. "
+            "Pass your saved copy of that file with --key-file"
+        )
+        return Outcome([problem])
+    sys.stderr.write(f"restoring {region.backup_target} in {options.scratch_dir} …\n")
+    flags = ["--allow-empty"] if options.allow_empty else []
+    if options.max_age is not None:
+        flags.append(f"--max-age={options.max_age:f}s")
+    return rehearse_region(region, options.backup, options.scratch_dir, flags)
+
+
+def _with_key_file(regions: dict[str, SavedRegion], copy: Path) -> dict[str, SavedRegion]:
+    """Replace the nodes' key files, which would be lost with the nodes, with the saved copy."""
+    originals = [Path(each.key_file) for each in regions.values() if each.key_file]
+    if not originals:
+        raise PlatformError("no selected region has a key_file. Remove --key-file.")
+    if not copy.is_file():
+        raise PlatformError(f"--key-file {copy} is not a file. Pass your saved copy of the keys.")
+    if any(os.path.exists(each) and copy.samefile(each) for each in originals):  # noqa: PTH110 -- Path.exists raises if access is denied
+        raise PlatformError(
+            f"{copy} is the key_file that the nodes use, so it does not prove that the keys are "
+            "saved. Pass a copy from the place where you keep your secrets."
+        )
+    return {name: each.with_key_file(copy.absolute()) for name, each in regions.items()}
 
 
 def _select_regions(secrets: SavedSecrets, options: argparse.Namespace) -> dict[str, SavedRegion]:
@@ -87,9 +112,10 @@ def _select_regions(secrets: SavedSecrets, options: argparse.Namespace) -> dict[
 
 
 def _write_settings(region: SavedRegion, options: argparse.Namespace) -> None:
-    if options.json or options.strict or options.max_age is not None:
+    if options.json or options.strict or options.allow_empty or options.max_age is not None:
         raise PlatformError(
-            "--write-settings runs no rehearsal. Remove --json, --strict and --max-age."
+            "--write-settings runs no rehearsal. Remove --json, --strict, --allow-empty and "
+            "--max-age."
         )
     path = str(options.write_settings)
     try:
@@ -135,7 +161,19 @@ def _parser() -> argparse.ArgumentParser:
         help="a region to rehearse; can be repeated (default: each region that has backups)",
     )
     add("--backup", default="", metavar="NAME", help="the backup to restore (default: the newest)")
-    add("--max-age", type=_age_s, metavar="AGE", help="fail if the backup is older, such as 26h")
+    add(
+        "--max-age",
+        type=_age_s,
+        metavar="AGE",
+        help="fail if the backup is older, such as 26h (default: 48h, or no limit with --backup)",
+    )
+    add("--allow-empty", action="store_true", help="accept a backup that has no objects")
+    add(
+        "--key-file",
+        type=Path,
+        metavar="PATH",
+        help="your saved copy of the nodes' storage.encryption.key_file",
+    )
     add(
         "--scratch-dir",
         type=Path,

@@ -69,7 +69,8 @@ def describe(region: str, outcome: Outcome) -> str:
         rows.append(("verified", f"{counts} in {format_duration(outcome.read_back_s)}"))
     for reason, count in versions.not_checked.items():
         rows.append(("not checked", f"{count:,} versions: {reason}"))
-    if outcome.status == "incomplete" and not versions.not_checked:
+    has_versions = versions.verified_count or versions.failed_count or versions.not_checked
+    if not has_versions and (outcome.read_back_s or outcome.status == "incomplete"):
         rows.append(("not checked", "the backup contains no objects"))
     rows += [("FAILED", problem) for problem in (*outcome.problems, *versions.problems)]
     if unlisted_count := versions.failed_count - len(versions.problems):

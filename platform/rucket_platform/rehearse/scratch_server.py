@@ -20,6 +20,7 @@ from rucket_platform.errors import PlatformError
 from rucket_platform.rehearse.outcome import Outcome
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
     from rucket_platform.rehearse.secrets_file import SavedRegion
@@ -28,8 +29,13 @@ _INHERITED = re.compile(r"PATH|HOME|LD_LIBRARY_PATH|SSL_CERT_(FILE|DIR)|PYTHON\w
 """The variables that Python needs to start and to find the system's CAs."""
 
 
-def rehearse_region(region: SavedRegion, backup: str, parent: Path) -> Outcome:
+def rehearse_region(
+    region: SavedRegion, backup: str, parent: Path, flags: Sequence[str] = ()
+) -> Outcome:
     """Rehearse the named backup, or the newest backup if the name is empty.
+
+    Args:
+        flags: Further options for `rucket restore`.
 
     Raises:
         PlatformError: No directory can be created in `parent`.
@@ -39,7 +45,7 @@ def rehearse_region(region: SavedRegion, backup: str, parent: Path) -> Outcome:
         with interrupts_deferred():
             directory = _create_directory(parent)
             stack.callback(_remove_directory, directory)
-        outcome = _run_server(region, backup, directory)
+        outcome = _run_server(region, backup, directory, flags)
     outcome.total_s = time.monotonic() - started_s
     return outcome
 
@@ -59,10 +65,11 @@ def _remove_directory(directory: str) -> None:
         shutil.rmtree(directory)
 
 
-def _run_server(region: SavedRegion, backup: str, directory: str) -> Outcome:
+def _run_server(region: SavedRegion, backup: str, directory: str, flags: Sequence[str]) -> Outcome:
     # The settings go through a pipe, so that no file or process list shows the saved keys.
     command = [sys.executable, "-P", "-X", "utf8", "-m", "rucket", "restore", "-c", "/dev/stdin"]
-    command += [f"--rehearse-in={directory}", f"--backup={backup}", "--", region.backup_target]
+    command += [f"--rehearse-in={directory}", f"--backup={backup}", *flags]
+    command += ["--", region.backup_target]
     environment = {name: value for name, value in os.environ.items() if _INHERITED.fullmatch(name)}
     pipe = subprocess.PIPE
     with child_process(command, env=environment, stdin=pipe, stdout=pipe, stderr=pipe) as process:

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _FORMAT_VERSION = 1
-_RESTORE_SECTIONS = ("backup", "storage.encryption", "storage.encryption.vault", "outbound")
+_ENCRYPTION = "storage.encryption"
+_RESTORE_SECTIONS = ("backup", _ENCRYPTION, "storage.encryption.vault", "outbound")
 
 
 class SavedRegion(msgspec.Struct, frozen=True):
@@ -33,6 +34,18 @@ class SavedRegion(msgspec.Struct, frozen=True):
     def backup_target(self) -> str:
         """The location of the backups, or an empty string if the region has none."""
         return str(self.settings.get("backup", {}).get("target") or "")
+
+    @property
+    def key_file(self) -> str:
+        """The path of the file with the master keys, or an empty string if the region has none."""
+        return str(self.settings.get(_ENCRYPTION, {}).get("key_file") or "")
+
+    def with_key_file(self, path: Path) -> SavedRegion:
+        """Return the region with another path for its key file, if it has one."""
+        if not self.key_file:
+            return self
+        section = self.settings[_ENCRYPTION] | {"key_file": str(path)}
+        return msgspec.structs.replace(self, settings=self.settings | {_ENCRYPTION: section})
 
     def restore_settings(self) -> str:
         """Return the `rucket.toml` of a server that can restore the region's backups.

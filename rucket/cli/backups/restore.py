@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 import typer
 
+from rucket.backup.rehearsal import Expectations, default_age_s_max
 from rucket.backup.restore import restore as restore_backup
 from rucket.cli.backups.cluster_backups import has_cluster_backups, load_server_settings, rehearse
 from rucket.cli.backups.cluster_backups import restore as restore_cluster_backup
@@ -42,6 +44,8 @@ not start on a partially restored directory.
 _EPILOG: Final = """Exit codes: 0 on success, 1 if a read or write failed or versions were skipped,
 2 for an invalid directory or command line, or a cluster that is not empty.
 """
+
+_UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 @app.command(help=_HELP, epilog=_EPILOG)
@@ -88,6 +92,20 @@ def restore(
             help="If the sealing key of a cluster backup is lost, leave out its access keys.",
         ),
     ] = False,
+    max_age: Annotated[
+        str,
+        typer.Option(
+            "--max-age",
+            metavar="AGE",
+            help=(
+                "Fail a rehearsal if the backup is older, such as 26h.  [default: twice "
+                "backup.interval_s, or no limit with --backup]"
+            ),
+        ),
+    ] = "",
+    allow_empty: Annotated[
+        bool, typer.Option("--allow-empty", help="Let a rehearsal accept a backup without objects.")
+    ] = False,
 ) -> None:
     """Restore a backup."""
     if rehearse_in is not None:
@@ -98,9 +116,13 @@ def restore(
         settings = load_settings(config, {})
         settings.outbound.activate()
         configure_logging("error", pretty=True, process="restore")
+        age_s_max = _parse_age_s(max_age) if max_age else default_age_s_max(settings, backup)
         result = rehearse(settings, source, backup, rehearse_in)
+        result.problems += Expectations(age_s_max, allow_empty).problems(result)
         typer.echo(msgspec.json.format(msgspec.json.encode(result)).decode())
         raise typer.Exit(int(result.has_failed))
+    if max_age or allow_empty:
+        raise ConfigurationError("--max-age and --allow-empty require --rehearse-in")
     if has_cluster_backups(source):
         settings = load_server_settings(config, data_dir)
         settings.outbound.activate()
@@ -132,6 +154,13 @@ def restore(
     )
     if manifest.missing_blobs:
         typer.echo(f"{len(manifest.missing_blobs)} blobs are not in the backup")
+
+
+def _parse_age_s(text: str) -> float:
+    found = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)([smhd])", text)
+    if found is None:
+        raise ConfigurationError(f"--max-age {text} is invalid. Use a value such as 90m, 26h or 7d")
+    return float(found[1]) * _UNITS_S[found[2]]
 
 
 def _print_restored(backup: ClusterBackup, report: RestoreReport) -> None:

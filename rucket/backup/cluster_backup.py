@@ -48,6 +48,7 @@ from rucket.store.backups.creation import BackupPorts, complete_backups, create_
 from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.expiry import expire_backups
 from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_time_ms, read_backup
+from rucket.store.backups.retention import Protection, protect_backup
 from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
@@ -89,6 +90,7 @@ class BackupResult:
         expiry_problem: the reason why older backups could not be deleted.
         damaged: older backups that cannot be restored because rows are missing.
         outside_secrets: a sentence for each secret that a restore needs besides the backup.
+        protection: whether the reused files are locked for as long as the new files.
     """
 
     backup: ClusterBackup
@@ -97,6 +99,7 @@ class BackupResult:
     expiry_problem: str = ""
     damaged: list[str] = field(default_factory=list)
     outside_secrets: list[str] = field(default_factory=list)
+    protection: Protection = field(default_factory=Protection)
 
 
 def open_target(
@@ -199,10 +202,13 @@ async def back_up_cluster(
                 trusts_target=trusts_target,
             )
             keys = await run(count_outside_keys, read_checkpoint(disk, checkpoint.path))
+        protection = Protection()
+        if settings.backup.extend_retention:
+            protection = await run(protect_backup, target, backup)
         expiry = await run(expire_backups, target, keep, [*existing_backups, backup.name])
         secrets = _describe_outside_secrets(backup, keys)
         return BackupResult(
-            backup, problems, expiry.removed, expiry.problem, expiry.damaged, secrets
+            backup, problems, expiry.removed, expiry.problem, expiry.damaged, secrets, protection
         )
 
 

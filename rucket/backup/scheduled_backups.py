@@ -88,6 +88,12 @@ class ConfiguredBackups(Backups):
             _logger.warning(
                 "older backup %s cannot be restored, because index rows are missing", name
             )
+        if result.protection.problem:
+            _logger.error(
+                "Object Lock may not protect all files of backup %s: %s",
+                backup.name,
+                result.protection.problem,
+            )
         if result.expiry_problem:
             _logger.warning("cannot delete older backups: %s", result.expiry_problem)
 

@@ -63,6 +63,8 @@ class BackupSettings(Section):
         fallback_urls: URLs of other nodes of the remote store. After a failed request, Rucket
             continues with the next URL.
         timeout_s: timeout for connecting to the remote store and for each response.
+        extend_retention: if the remote bucket has a default Object Lock retention, lock the files
+            that a backup reuses for as long as its new files. This takes one request per file.
     """
 
     target: Annotated[str, AfterValidator(check_backup_location)] = ""
@@ -78,6 +80,7 @@ class BackupSettings(Section):
     ca_pem: Annotated[str, AfterValidator(check_ca_pem)] = ""
     fallback_urls: tuple[Annotated[str, AfterValidator(check_url)], ...] = ()
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
+    extend_retention: bool = True
 
     @model_validator(mode="after")
     def _check_store(self) -> Self:

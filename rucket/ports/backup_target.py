@@ -98,6 +98,20 @@ class BackupTarget(Protocol):
         """
         ...
 
+    def extend_retention(self, model: str, names: Iterable[str]) -> str:
+        """Protects the named files from deletion for at least as long as the file `model`.
+
+        If `model` has no retention, `names` is not consumed.
+
+        Returns:
+            The reason why the retention of `model` is unknown, or an empty string.
+
+        Raises:
+            BackupTargetError: `model` has a retention, and the target refuses to extend another.
+            FileNotFoundError: a file does not exist.
+        """
+        ...
+
     def remove(self, name: str) -> None:
         """Removes a file if it exists. Only `remove_from_target` may call this.
 

@@ -189,6 +189,7 @@ def _policy(backup: Backup, readable: list[str]) -> dict[str, Any]:
     earlier = [f"{arn}/{pattern}" for pattern in readable]
     reading = {"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": earlier}
     on_objects = ["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:GetObject", "s3:PutObject"]
+    on_objects += ["s3:GetObjectRetention", "s3:PutObjectRetention"]  # These cannot shorten a lock.
     return {
         "Version": "2012-10-17",
         "Statement": [

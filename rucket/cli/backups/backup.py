@@ -48,8 +48,8 @@ _EPILOG: Final = """Examples:
   rucket verify /mnt/backup
   rucket restore /mnt/backup
 
-Exit codes: 0 on success, 1 if no backup was created because a read or write failed, 2 for an
-invalid directory or command line.
+Exit codes: 0 on success, 1 if no backup was created because a read or write failed, or if the
+retention of its files could not be extended, 2 for an invalid directory or command line.
 """
 
 
@@ -141,3 +141,7 @@ def _print_result(location: str, result: BackupResult) -> None:
         typer.echo(f"cannot delete older backups: {result.expiry_problem}")
     for blob_id, reason in result.problems.items():
         typer.echo(f"LEFT OUT  blob {blob_id}: {reason}")
+    if problem := result.protection.problem:
+        typer.echo(f"Object Lock may not protect all files of this backup: {one_line(problem)}")
+    if result.protection.has_failed:
+        raise typer.Exit(1)

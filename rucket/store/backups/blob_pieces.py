@@ -45,6 +45,11 @@ def _name_of(blob_id: BlobId, number: int = 0) -> str:
     return f"{BLOBS}/{shard:02x}/{blob_id.hex()}" + (f".{number}" if number else "")
 
 
+def piece_names(blob_id: BlobId, count: int) -> list[str]:
+    """Returns the full names of the files of a blob that has `count` pieces."""
+    return [_name_of(blob_id, number) for number in range(count)]
+
+
 def blob_id_of_file(file_name: str) -> BlobId | None:
     """Parses the blob ID from the base name of a piece file. Returns None for any other name."""
     match = _FILE_NAME.fullmatch(file_name)

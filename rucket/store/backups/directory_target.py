@@ -77,6 +77,11 @@ class DirectoryTarget:
         for item in items:
             work(item)
 
+    def extend_retention(self, model: str, names: Iterable[str]) -> str:
+        """See `BackupTarget.extend_retention`. The files of a directory have no retention."""
+        del model, names
+        return ""
+
     def remove(self, name: str) -> None:
         """See `BackupTarget.remove`."""
         with suppress(FileNotFoundError):

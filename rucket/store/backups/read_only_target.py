@@ -18,7 +18,7 @@ class ReadOnlyTarget:
         self.list_names = target.list_names
         self.list_blob_files = target.list_blob_files
         self.for_each = target.for_each
-        self.lock = self.check_lock = self.write = self.remove = _refuse
+        self.lock = self.check_lock = self.write = self.remove = self.extend_retention = _refuse
 
 
 def _refuse(*_: object, **__: object) -> NoReturn:

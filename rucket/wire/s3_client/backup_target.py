@@ -5,13 +5,19 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from rucket.model.errors import BackupTargetError, S3Error
 from rucket.ports.backup_target import BLOBS, ListedFile, folder_layout
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
 from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Location
 from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
+from rucket.wire.s3_client.backup_retention import (
+    RetentionUnknownError,
+    extend_retention,
+    is_versioned,
+    read_retention,
+)
 from rucket.wire.s3_client.paging import IncompleteListingError, ListingCursor, decode_key
 from rucket.wire.s3_client.peer import RESPONSE_SIZE_BYTES_MAX
 from rucket.wire.xml.reader import parse_document
@@ -27,6 +33,8 @@ if TYPE_CHECKING:
     from rucket.wire.xml.reader import Element
 
 T = TypeVar("T")
+
+_EXTENSIONS_AT_ONCE: Final = 64
 
 
 class S3BackupTarget:
@@ -118,6 +126,17 @@ class S3BackupTarget:
             finished.wait()
         if errors:
             raise errors[0]
+
+    def extend_retention(self, model: str, names: Iterable[str]) -> str:
+        """See `BackupTarget.extend_retention`."""
+        bucket = self._bucket
+        try:
+            wanted = read_retention(bucket, model) if is_versioned(bucket, model) else None
+        except RetentionUnknownError as error:
+            return str(error)
+        if wanted is not None:
+            self.for_each(names, partial(extend_retention, bucket, wanted), _EXTENSIONS_AT_ONCE)
+        return ""
 
     def remove(self, name: str) -> None:
         """See `BackupTarget.remove`. In a versioned bucket this creates a delete marker."""

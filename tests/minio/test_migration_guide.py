@@ -196,7 +196,7 @@ def _shapes(report):
 
 def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> None:
     blocks = [block for _, language, block in BLOCK.findall(_GUIDE) if language == "sh"]
-    _, export, dry_run, real_run, copy, final_copy, compare, clean_up, _ = blocks
+    _, export, dry_run, real_run, copy, final_copy, compare, clean_up, find_hidden = blocks
     (tmp_path / "minio").mkdir()
     config = {"server": {"workers": 1}}
     with (
@@ -254,6 +254,8 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
             old.put_object_tagging(Bucket="photos", Key="private", Tagging=tags)
             application.await_versions(50)
         stopped_s = time.perf_counter()
+        drive = next((tmp_path / "minio").rglob(".minio.sys")).parent
+        run(f"(cd {drive}; {find_hidden.strip()}) > hidden.txt")
         report = run(f"{copy.splitlines()[0]}\n{final_copy}")
         print(f"{report}Writers stopped for {time.perf_counter() - stopped_s:.1f} s.")
         assert _shapes(sample) <= _shapes(report)

@@ -62,7 +62,8 @@ def _started(source, target, *arguments):
         "RUCKET_ACCESS_KEY": ROOT.access_key,
         "RUCKET_SECRET_KEY": ROOT.secret_key,
     }
-    command = [*rucket_command(), "import", "objects", source.endpoint, *arguments]
+    command = [*rucket_command(), "import", "objects", source.endpoint]
+    command += ["--hidden-objects", os.devnull, *arguments]  # A later option takes precedence.
     command += ["-e", target.endpoint, "-f", "json"]
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as process:
         try:
@@ -241,9 +242,25 @@ def test_a_key_that_minio_hides_below_another_key_is_named_and_kept(minio, serve
     report = _import(minio, server, bucket, "--finish", exit_code=1)
     assert [(p["key"], "'a/b'" in p["reason"]) for p in report["problems"]] == [("a/b/c/d", True)]
     assert not report["finished"]
-    assert any("Hidden objects" in each for each in report["warnings"])
     assert _import(minio, server, bucket, "--finish", "--accept-missing", exit_code=1)["finished"]
     assert client_of(server).get_object(Bucket=bucket, Key="a/b/c/d")["Body"].read() == b"hidden"
+
+
+def test_a_key_that_was_always_hidden_prevents_the_finish(minio, server, bucket, tmp_path):
+    old, file = _client(minio), tmp_path / "hidden.txt"
+    for key in ("a/b", "a/c/", "a", "listed/b"):
+        old.put_object(Bucket=bucket, Key=key)
+    directories = ("a/b/", "a/c__XLDIR__/", "listed/b/", "deleted/b/")
+    file.write_text("".join(f"{bucket}/{each}\n" for each in directories))
+    arguments = (bucket, "--finish", "--hidden-objects", str(file))
+
+    report = _import(minio, server, *arguments, exit_code=1)
+
+    assert sorted(each["key"] for each in report["problems"]) == ["a/b", "a/c/"]
+    assert not report["finished"]
+    (version,) = old.list_object_versions(Bucket=bucket, Prefix="a")["Versions"]
+    old.delete_object(Bucket=bucket, Key="a", VersionId=version["VersionId"])
+    assert _import(minio, server, *arguments)["confirmed"] == 3
 
 
 def test_parts_with_gaps_in_their_numbers_can_be_read_as_on_minio(minio, server, bucket):

@@ -172,7 +172,7 @@ def run_import(store, route, server, tmp_path):
         """Returns the report of a pass that has succeeded."""
         buckets = f"{ledger.bucket}:{store.kind}-{route}-{ledger.bucket}"
         command = [*rucket_command(), "import", "objects", url, buckets, *options]
-        command += ["-e", server.endpoint, "-f", "json"]
+        command += ["-e", server.endpoint, "-f", "json", "--hidden-objects", os.devnull]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return json.loads(done.stdout)["buckets"][0]

@@ -189,7 +189,12 @@ def _memory(options: argparse.Namespace, folder: Path) -> Result:
 
 
 def _import_command(options: argparse.Namespace, url: str, bucket: str, new: Endpoint) -> list[str]:
-    flags = ["-e", new.url, f"--concurrency={options.concurrency}"]
+    flags = [
+        "-e",
+        new.url,
+        f"--concurrency={options.concurrency}",
+        f"--hidden-objects={os.devnull}",
+    ]
     return [str(scripts_directory() / "rucket"), "import", "objects", url, bucket, *flags]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import asdict
+from pathlib import Path  # noqa: TC003 -- typer reads annotations
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
@@ -26,6 +27,7 @@ from rucket.cli.imports.connections import (
 )
 from rucket.cli.imports.output import ImportProgress, print_reports
 from rucket.jobs.pacing.throttle import Throttle
+from rucket.migration.objects.hidden_objects import parse_hidden_keys
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
 from rucket.migration.objects.source_listing import list_buckets
@@ -177,6 +179,14 @@ def import_objects(
             help="Finish even if some versions are damaged or refused. The exit code is still 1.",
         ),
     ] = False,
+    hidden_objects: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="The objects that MinIO's drives hold below other objects, as BUCKET/KEY/ lines. "
+            "Required to finish an import from MinIO. An empty file confirms that there are none.",
+        ),
+    ] = None,
     common: CommonOptions,
 ) -> None:
     """Copy buckets from another S3 store, with all versions and their IDs."""
@@ -210,6 +220,7 @@ def import_objects(
         concurrency=concurrency,
         page_size=page_size,
         throttle=None if bandwidth_limit is None else _throttle(bandwidth_limit),
+        hidden_keys=None if hidden_objects is None else _read_hidden_keys(hidden_objects),
     )
     origin = SourceEndpoint(source_url, source_options)
     clock = SystemClock()
@@ -305,6 +316,13 @@ def parse_buckets(arguments: list[str]) -> dict[str, str]:
             raise ConfigurationError(f"{argument!r} repeats a bucket. Name each bucket once")
         names[old] = new
     return names
+
+
+def _read_hidden_keys(path: Path) -> dict[str, list[str]]:
+    try:
+        return parse_hidden_keys(path.read_text(encoding="utf-8-sig").split("\n"))
+    except (OSError, UnicodeDecodeError) as error:
+        raise ConfigurationError(f"cannot read --hidden-objects {path}: {error}") from error
 
 
 def _throttle(limit: str) -> Callable[[int], float]:

@@ -27,9 +27,8 @@ def listing_caveats(source: SourceBucket, options: Options) -> list[str]:
         caveats.append("The source lists only the current objects")
     if options.prefix:
         caveats.append(f"The pass covers only keys that start with {options.prefix!r}")
-    if source.is_minio or not (urlsplit(source.connection.url).hostname or "").endswith(
-        ".amazonaws.com"
-    ):
+    is_amazon = (urlsplit(source.connection.url).hostname or "").endswith(".amazonaws.com")
+    if options.hidden_keys is None and (source.is_minio or not is_amazon):
         store = "MinIO does" if source.is_minio else "a store that is based on MinIO does"
         caveats.append(
             f"If the keys a and a/b both exist, {store} not list a/b, which is then not copied. "

@@ -144,10 +144,14 @@ class Inventory:
         """Yields the imported versions that the source has not listed."""
         return (_decode_stored(entry) for (entry,) in self._rows(_UNLISTED))
 
+    def is_listed(self, key: str) -> bool:
+        """Returns whether the source lists a version of a key."""
+        return bool(list(self._rows("SELECT 1 FROM listed WHERE key = ? LIMIT 1", key)))
+
     def listed_ancestor(self, key: str) -> str:
         """Returns a listed key such as ``a`` for the key ``a/b/c``, or an empty string."""
         while key := key.rpartition("/")[0]:
-            if list(self._rows("SELECT 1 FROM listed WHERE key = ? LIMIT 1", key)):
+            if self.is_listed(key):
                 break
         return key
 

@@ -22,6 +22,7 @@ from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import uncovered_buckets, uncovered_report
 from rucket.migration.objects.downtime import Downtime
+from rucket.migration.objects.hidden_objects import require_hidden_keys, why_not_copied
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.listing import ADDED_MARKER_PREFIX, NULL_VERSION, Listed
 from rucket.migration.objects.preparation import begin_pass
@@ -145,6 +146,7 @@ class _BucketPass:
     async def run(self) -> None:
         options, target = self._options, self._target
         self._exists = await begin_pass(self._listing, target, options, self.report)
+        require_hidden_keys(self._source, options)
         if not options.is_dry_run:
             self._newest_ms = target.state.changed_ms - ORDER_MARGIN_MS
         is_urgent = options.finishes and not options.is_dry_run and target.state.pass_count > 1
@@ -234,6 +236,7 @@ class _BucketPass:
         report.disputed_keys = inventory.views.disputed_count()
         self._report_unsettled(inventory)
         self._report_other_writers(inventory)
+        await self._report_hidden(inventory)
         equal_count = await self._copy(inventory)
         report.unchanged = max(0, equal_count - copied_before)
         surplus_count = await self._remove(inventory)
@@ -276,6 +279,16 @@ class _BucketPass:
                 "copied. Check whether the source or a proxy alters keys or version IDs"
             )
             self._changes.fail(twin, reason, is_permanent=True)
+
+    async def _report_hidden(self, inventory: Inventory) -> None:
+        async def check(key: str) -> None:
+            if reason := await why_not_copied(self._listing, inventory, key):
+                self._changes.fail(Listed(key, "unknown", 0), reason, is_permanent=True)
+
+        options = self._options
+        keys = (options.hidden_keys or {}).get(self.report.source, ())
+        wanted = (key for key in keys if key.startswith(options.prefix))
+        await drain(self._tasks, wanted, check, options.concurrency)
 
     def _report_other_writers(self, inventory: Inventory) -> None:
         for version, is_conflict in inventory.not_imported():

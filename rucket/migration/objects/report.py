@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping, Sequence
 
 CONCURRENCY: Final = 16
 PAGE_SIZE: Final = 1000
@@ -27,6 +27,8 @@ class Options:
         strips_slashes: Whether new buckets strip leading slashes, or None to follow the source.
         estimates_downtime: Whether to send a few more requests to time the last pass.
         throttle: Returns the seconds to pause after reading a number of bytes.
+        hidden_keys: The keys that MinIO's drives hold below other keys, by bucket, or None if the
+            operator has not checked the drives.
     """
 
     is_dry_run: bool = False
@@ -48,6 +50,7 @@ class Options:
     concurrency: int = CONCURRENCY
     page_size: int = PAGE_SIZE
     throttle: Callable[[int], float] | None = None
+    hidden_keys: Mapping[str, Sequence[str]] | None = None
 
 
 @dataclass(frozen=True)

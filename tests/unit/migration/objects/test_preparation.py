@@ -28,7 +28,8 @@ async def _behaviour(stores):
 async def test_acls_are_ignored_and_slashes_follow_the_probe(stores, is_minio, options, expected):
     stores.source.is_minio = is_minio
     stores.source.alter = lambda _, __, sent: (sent[0], sent[1] | {"server": "MinIO"}, sent[2])
-    report = await stores.run(finishes=True, **options)
+    report = await stores.run(**options)
+    assert (await stores.run(finishes=True, hidden_keys={}, **options)).finished
 
     assert any("Hidden objects" in each for each in report.warnings)
     assert await _behaviour(stores) == expected
@@ -43,7 +44,7 @@ async def test_a_pass_that_ends_after_creating_the_bucket_leaves_no_gap(stores):
     assert (await stores.run()).error
     stores.after_request = lambda _: None
 
-    assert (await stores.run(finishes=True)).finished
+    assert (await stores.run(finishes=True, hidden_keys={})).finished
     assert await _behaviour(stores) == (False, True)
 
 
@@ -53,7 +54,7 @@ async def test_a_configured_or_used_bucket_keeps_its_behaviour(stores, headers):
     await stores.rucket.root.request("PUT", "/data", b"", headers)
     if not headers:
         await stores.request("PUT", "/own", b"own")
-    await stores.run(finishes=True, changes_used_buckets=True)
+    await stores.run(finishes=True, changes_used_buckets=True, hidden_keys={})
 
     assert await _behaviour(stores) == (True, False)
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
+import os
+import re
+import signal
 import socket
 from contextlib import ExitStack
 
@@ -84,3 +87,28 @@ def test_an_unresponsive_webhook_does_not_prevent_a_clean_shutdown(tmp_path):
             # The request record and the change record are sent by different processes.
             with silent.accept()[0], silent.accept()[0]:
                 assert server.stop(WAIT_S_MAX) == 0
+
+
+@pytest.mark.slow
+def test_the_queued_records_of_a_killed_gateway_are_counted_as_dropped(tmp_path):
+    def count(name):
+        pattern = rf"^rucket_audit_records_{name}\S* (\S+)"
+        return sum(map(float, re.findall(pattern, server.metrics(), re.MULTILINE)))
+
+    with _Receiver() as receiver:
+        config = {"server": {"workers": 1}, "audit": {"url": f"{receiver.url}/", "secret": SECRET}}
+        with RucketProcess(tmp_path, config) as server:
+            for _ in range(3):
+                client_of(server).list_buckets()
+            wait_until(lambda: count("queued") == 3, "the records are queued")
+
+            os.kill(*server.pids("gateway"), signal.SIGKILL)
+
+            wait_until(
+                lambda: (count("dropped_total"), count("queued")) == (3, 0),
+                "the records are counted",
+                retry_on=(OSError,),
+            )
+            receiver.is_down = False
+            client_of(server).list_buckets()
+            wait_until(lambda: (count("delivered_total"), count("queued")) == (1, 0), "a delivery")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING
 
 from rucket.disk.audit_file import AuditFile
@@ -19,13 +20,25 @@ if TYPE_CHECKING:
     from rucket.ports.audit import AuditSink
     from rucket.service.context import ServiceContext
 
+_logger = logging.getLogger(__name__)
+
 
 def build_request_queues(settings: Settings) -> list[RequestQueue]:
     """Builds one request queue per audit sink. The queues last until the gateway process exits."""
-    return [
-        RequestQueue(sink, AuditMetrics(name), AsyncioTasks(1), settings.audit.queue_bytes_max)
-        for name, sink in open_audit_sinks(settings).items()
-    ]
+    queues, size_bytes_max = [], settings.audit.queue_bytes_max
+    for name, sink in open_audit_sinks(settings).items():
+        metrics = AuditMetrics(name)
+        if count := metrics.drop_abandoned():
+            _logger.error(
+                "Dropped up to %d audit records for the %s, because a gateway was killed before "
+                "it had delivered them",
+                count,
+                name,
+            )
+        queues.append(
+            RequestQueue(sink, metrics, AsyncioTasks(1), size_bytes_max, metrics.set_queued)
+        )
+    return queues
 
 
 def build_audit_deliveries(context: ServiceContext, resources: JobResources) -> list[AuditDelivery]:

@@ -19,9 +19,9 @@ class AuditMetrics:
         )
         self._dropped = counter(
             "rucket_audit_records_dropped_total",
-            "Number of per-request audit records dropped because a queue was full, the server "
-            "stopped or an internal error occurred. Records of configuration changes "
-            "are never dropped.",
+            "Number of per-request audit records dropped because a queue was full, a gateway "
+            "stopped or was killed, or an internal error occurred. Records of configuration "
+            "changes are never dropped.",
             "sink",
         ).labels(sink)
         self._failures = counter(
@@ -35,6 +35,25 @@ class AuditMetrics:
             "log, or 0 if none is waiting.",
             "sink",
         )
+        # This is not a live gauge, so a gateway's value survives until its successor has read it.
+        self._queued = gauge(
+            "rucket_audit_records_queued",
+            "Per-request audit records that are waiting in the memory of the gateways, by sink.",
+            "sink",
+            mode="sum",
+        ).labels(sink)
+
+    def set_queued(self, count: int) -> None:
+        """Records the length of this gateway's queue."""
+        self._queued.set(count)
+
+    def drop_abandoned(self) -> int:
+        """Counts the queue of this gateway's killed predecessor as dropped. Returns its length."""
+        (metric,) = self._queued.collect()
+        count = round(sum(sample.value for sample in metric.samples))
+        self.dropped(count)
+        self.set_queued(0)
+        return count
 
     def delivered(self, record_type: str, count: int) -> None:
         """Records a successful delivery."""

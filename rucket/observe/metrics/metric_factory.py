@@ -13,7 +13,7 @@ from prometheus_client import Counter, Gauge, Histogram
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-Mode: TypeAlias = Literal["max", "mostrecent", "livemostrecent", "livesum"]
+Mode: TypeAlias = Literal["max", "mostrecent", "livemostrecent", "livesum", "sum"]
 """Determines how a gauge's values from several processes are combined."""
 
 

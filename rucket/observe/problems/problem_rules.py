@@ -579,7 +579,7 @@ RULES: Final = (
         increased_or_appeared("rucket_audit_records_dropped_total", 10 * _MINUTE),
         "Audit records from node {here} were dropped",
         "The audit {sink} is failing or too slow, so the queue of per-request audit records is "
-        "full.",
+        "full. Records are also dropped if a gateway is killed.",
     ),
     Rule(
         "RucketAuditChangesWait",

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.model.errors import DeliveryFailedError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.observe.metrics.audit_metrics import AuditMetrics
     from rucket.ports.audit import AuditSink
     from rucket.ports.tasks import Tasks
@@ -30,11 +32,18 @@ class RequestQueue:
 
     Args:
         tasks: runs deliveries in a dedicated thread, because the sink may hang.
+        report_length: receives the number of queued lines after every change.
     """
 
     def __init__(
-        self, sink: AuditSink, metrics: AuditMetrics, tasks: Tasks, size_bytes_max: int
+        self,
+        sink: AuditSink,
+        metrics: AuditMetrics,
+        tasks: Tasks,
+        size_bytes_max: int,
+        report_length: Callable[[int], None] = lambda _: None,
     ) -> None:
+        self._report_length = report_length
         self._sink = sink
         self._metrics = metrics
         self._tasks = tasks
@@ -49,6 +58,7 @@ class RequestQueue:
             return
         self._lines.append(line)
         self._size_bytes += len(line)
+        self._report_length(len(self._lines))
 
     def count_dropped(self) -> None:
         """Counts a record that will never be delivered."""
@@ -84,6 +94,7 @@ class RequestQueue:
                 raise
             for _ in batch:
                 self._size_bytes -= len(self._lines.popleft())
+            self._report_length(len(self._lines))
             self._metrics.delivered("request", len(batch))
 
     def _next_batch(self) -> list[bytes]:
@@ -102,4 +113,5 @@ class RequestQueue:
             await self._tasks.within(timeout_s, self.flush())
         except (DeliveryFailedError, TimeoutError) as error:
             self._metrics.dropped(len(self._lines))
+            self._report_length(0)
             _logger.warning("Dropped %d audit records at shutdown: %r", len(self._lines), error)

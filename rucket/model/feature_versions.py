@@ -77,3 +77,4 @@ SLOTS_VERSION: Final = 8  # A node may hold several fragments of a blob, each on
 ABAC_VERSION: Final = 9  # All nodes obey a bucket's ABAC switch.
 CHECKED_SETTINGS_VERSION: Final = 9  # A bucket's new document carries the documents that it saw.
 GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regions.
+KEPT_RETRIES_VERSION: Final = 9  # A failed attempt does not postpone a requested event retry.

@@ -16,8 +16,10 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from rucket.model.feature_versions import KEPT_RETRIES_VERSION
 from rucket.model.records import Record
 from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import SetAsideEvent
 from rucket.state.outcomes import Committed
 from rucket.state.rows import Codec, EmbeddingCodec, decode_ordered, ordered, prefix_end
@@ -33,6 +35,12 @@ class Totals(Record, frozen=True):
     count: int = 0
     size_bytes: int = 0
 
+
+REQUESTED_MS: Final = 0
+"""The due time of an event that needs a new attempt at once."""
+
+STARTED_MS: Final = 1
+"""The due time of such an event after its attempt has started."""
 
 EVENT: Final = EmbeddingCodec(SetAsideEvent)
 _TOTALS: Final = Codec(Totals)
@@ -51,14 +59,24 @@ def add_events(command: SetEventsAside, hlc: int, transaction: Transaction) -> C
 
 
 def update_events(command: UpdateSetAsideEvents, hlc: int, transaction: Transaction) -> Committed:
-    """Removes or reschedules events. An event that was removed in the meantime stays removed."""
+    """Removes or reschedules events. An event that was removed in the meantime stays removed.
+
+    A failed attempt does not postpone a retry that was requested after the attempt had started.
+    """
     for name in command.names:
         row = transaction.get(_TABLE, _event_key(command.target, name))
         if row is None:
             continue
         event = None
         if command.due_ms is not None:
-            event = replace(EVENT.decode(row), due_ms=command.due_ms)
+            event = EVENT.decode(row)
+            keeps_request = (
+                command.error
+                and event.due_ms == REQUESTED_MS
+                and cluster_version(transaction) >= KEPT_RETRIES_VERSION
+            )
+            if not keeps_request:
+                event = replace(event, due_ms=command.due_ms)
             if command.error:
                 event = replace(event, error=command.error, failure_count=event.failure_count + 1)
         _write(transaction, command.target, name, event)

@@ -18,7 +18,7 @@ from rucket.service.bucket_replication.target_users import is_listed_owner
 from rucket.service.commits import committed
 from rucket.state.commands import UpdateSetAsideEvents
 from rucket.state.delivery.notifications import notification_of
-from rucket.state.set_aside import next_due_event, totals_of
+from rucket.state.set_aside import REQUESTED_MS, STARTED_MS, next_due_event, totals_of
 
 if TYPE_CHECKING:
     from rucket.jobs.delivery.log_follower import FollowerPorts
@@ -71,17 +71,20 @@ class NotificationRetries:
                 self._is_connected = False
                 await destination.tasks.run_blocking(destination.sink.close)
             return StepResult(_POLL_INTERVAL_S)
+        if event.due_ms == REQUESTED_MS:  # This makes a request during the attempt recognizable.
+            await self._update(event, STARTED_MS)
         error = await self._send(event) if is_allowed else _NOT_ALLOWED
         delay_ms = min(FIRST_RETRY_MS << min(event.failure_count, _DOUBLINGS_MAX), _RETRY_MS_MAX)
-        command = UpdateSetAsideEvents(
-            ports.random.token_bytes(ID_SIZE_BYTES),
-            self._target.id,
-            (event.name,),
-            None if error is None else ports.clock.wall_ms() + delay_ms,
-            error or "",
-        )
-        committed(await ports.commits.commit(command))
-        return StepResult(0.0, 1) if error is None else StepResult(_PAUSE_AFTER_FAILURE_S)
+        if error is None:
+            await self._update(event, None)
+            return StepResult(0.0, 1)
+        await self._update(event, ports.clock.wall_ms() + delay_ms, error)
+        return StepResult(_PAUSE_AFTER_FAILURE_S)
+
+    async def _update(self, event: SetAsideEvent, due_ms: int | None, error: str = "") -> None:
+        commit_id = self._ports.random.token_bytes(ID_SIZE_BYTES)
+        command = UpdateSetAsideEvents(commit_id, self._target.id, (event.name,), due_ms, error)
+        committed(await self._ports.commits.commit(command))
 
     def _find_due(self) -> tuple[SetAsideEvent | None, bool]:
         """Returns a due event and whether its bucket may use the target. This call blocks."""

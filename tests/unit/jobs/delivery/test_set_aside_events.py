@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from rucket.jobs.delivery.notification_retries import NotificationRetries
 from rucket.model.errors import DeliveryFailedError, MessageRejectedError
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -182,6 +183,25 @@ async def test_retries_slow_down_and_respect_the_targets_users():
     await world.run()
     assert len(world.consumer.refused) == 5
     assert "`users`" in (await world.listed())[0]["last_error"]
+
+
+async def test_a_failing_attempt_does_not_cancel_a_retry_that_was_requested_meanwhile(monkeypatch):
+    world = await Scenario().start("bad")
+    await world.run()
+    send, requests = NotificationRetries._send, [True, True]
+
+    async def send_during_request(job, event):
+        error = await send(job, event)
+        if requests and requests.pop():
+            await world.post("retry", all=True)
+        return error
+
+    monkeypatch.setattr(NotificationRetries, "_send", send_during_request)
+    world.wait(5)
+    await world.run()
+
+    # The first delivery, the attempt that was due, and one attempt for each request.
+    assert len(world.consumer.refused) == 4
 
 
 async def test_a_retired_target_leaves_no_events_behind():

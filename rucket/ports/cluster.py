@@ -335,6 +335,13 @@ class RepairBacklog(Protocol):
         """
         ...
 
+    def has_peer_with_log(self, names: Collection[str], after: int) -> bool:
+        """Returns whether one of the named other nodes supplies the log record after `after`.
+
+        This call blocks.
+        """
+        ...
+
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
         """Returns the nodes that store each blob and the nodes that should store it.
 

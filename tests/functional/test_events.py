@@ -275,6 +275,10 @@ def test_events_that_a_rebuild_of_every_node_loses_are_reported_after_a_restart(
     def checkpoints(server):
         return {path.name for path in server.data_dir.glob("checkpoints/*.ckpt")}
 
+    def is_needed_for_events(name):
+        words = ("cluster", "safe-to-destroy", name, "-e", cluster.servers["one"].endpoint)
+        return "undelivered events" in run_rucket(*words, environment=keys).stdout
+
     def are_both_reported():
         endpoint = cluster.servers["one"].endpoint
         output = run_rucket("admin", "problems", "-e", endpoint, environment=keys).stdout
@@ -295,6 +299,10 @@ def test_events_that_a_rebuild_of_every_node_loses_are_reported_after_a_restart(
             write_until(lambda server, earlier=earlier: checkpoints(server) - earlier[server])
 
         for name, server in cluster.servers.items():
+            if name == NAMES[-1]:
+                wait_until(lambda: is_needed_for_events(NAMES[-1]), "the last node is needed")
+            else:
+                assert not is_needed_for_events(name)
             server.stop()
             shutil.rmtree(server.data_dir)
             server.start()

@@ -84,6 +84,10 @@ class FakeRepairBacklog(RepairBacklog):
         return set()
 
     @override
+    def has_peer_with_log(self, names: Collection[str], after: int) -> bool:
+        return False
+
+    @override
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
         return []
 

@@ -183,6 +183,14 @@ class ClusterRepairBacklog(RepairBacklog):
         return found
 
     @override
+    def has_peer_with_log(self, names: Collection[str], after: int) -> bool:
+        for peer in self._members.peers:
+            with suppress(DeviceError):
+                if peer.name in names and peer.read_log(after):
+                    return True
+        return False
+
+    @override
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
         return locate_blobs(self._members, self._store, blob_ids)
 

@@ -21,6 +21,7 @@ from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION,
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
 from rucket.ports.tasks import next_poll
+from rucket.service.admin.undelivered_events import why_events_need
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
@@ -137,7 +138,7 @@ async def publish_node_settings(
 ) -> NoReturn:
     """Keeps this node's row in the index consistent with its configuration.
 
-    Marks a leaving node as gone once the cluster needs neither its blobs nor its vote.
+    Marks a leaving node as gone once the cluster no longer needs its blobs, its vote or its log.
 
     Args:
         count_disks: See `ReplicaStore.disk_counts`. None means that the node has a single disk.
@@ -147,6 +148,7 @@ async def publish_node_settings(
     is_new: bool | None = None
     started_s: float | None = None
     reported: PlacementChoice | None = None
+    reported_wait = ""
     waiting_until_s = context.clock.monotonic_s() + WAITING_WARNING_DELAY_S
     while True:
         try:
@@ -185,6 +187,11 @@ async def publish_node_settings(
             can_leave = (
                 is_leaving and surplus_remover.is_drained and not await _is_needed(context, index)
             )
+            if can_leave and (wait := await why_events_need(context, index, [name])):
+                can_leave = False
+                if wait != reported_wait:
+                    reported_wait = wait
+                    _logger.warning("this node cannot leave the cluster yet. %s", wait)
             supports_joined_flag = version >= JOINING_VERSION
             change: ChangeClusterNode | DeclarePlacement | None = _node_change(
                 desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag

@@ -27,6 +27,7 @@ from rucket.service.admin.redundancy_survey import (
     survey_for_stop,
     survey_new_blobs,
 )
+from rucket.service.admin.undelivered_events import why_events_need
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
 
 if TYPE_CHECKING:
@@ -133,6 +134,8 @@ async def check_nodes(
         reasons += (reason,)
         if check is Check.DESTROY and all(map(_is_complete_but_readable, found.findings)):
             reasons += (_NO_SPARE_BY_DESIGN,)
+    if check is not Check.STOP and (reason := await why_events_need(context, context.index, names)):
+        reasons += (reason,)
     examples = tuple(objects[:EXAMPLE_COUNT_MAX])
     return Verdict(names, not reasons, reasons, found.checked_count, examples)
 

@@ -17,11 +17,11 @@ from rucket.daemon.membership.cluster_nodes import (
     publish_node_settings,
     read_cluster,
 )
-from rucket.model.records import NodeState, PlacementChoice
+from rucket.model.records import NodeState, PlacementChoice, StreamPosition
 from rucket.ports.cluster import ClusterView, MemberView
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.commands import ChangeClusterNode, RaiseClusterVersion
+from rucket.state.commands import ChangeClusterNode, NoteStream, RaiseClusterVersion
 from rucket.state.rows import agreed_placement, cluster_nodes
 from tests.unit.fakes import Node
 
@@ -136,6 +136,34 @@ async def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vot
     assert await state_after(is_drained=True, is_voter=True) is NodeState.LEAVING
     assert await state_after(is_drained=False, is_voter=False) is NodeState.LEAVING
     assert await state_after(is_drained=True, is_voter=False) is NodeState.GONE
+
+
+async def test_a_drained_node_stays_until_another_node_has_its_undelivered_events(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(region_nodes_module, "POLL_INTERVAL_S", 0.01)
+    cluster, node = ClusterSettings(node_id="a", peers=PEERS, secret="x" * 32), Node()
+    leaving = ChangeClusterNode(bytes(16), "a", "10.0.0.1:9002", "", 1.0, state=NodeState.LEAVING)
+    await node.commits.commit(leaving)
+    await node.commits.commit(NoteStream(b"n" * 16, "events", StreamPosition(1, 0), ()))
+    states = []
+
+    def state() -> NodeState:
+        return current_nodes(node.index, cluster, voters=["a"])[0].state
+
+    def has_peer_with_log(*_: object) -> bool:
+        states.append(state())
+        return len(states) > 2
+
+    backlog = SimpleNamespace(has_peer_with_log=has_peer_with_log)
+    gateway = dataclasses.replace(node.gateway, cluster=_RegionSeen(), repair_backlog=backlog)
+    surplus = SimpleNamespace(is_drained=True)
+    task = asyncio.ensure_future(publish_node_settings(gateway, node.index, cluster, surplus))
+    while state() is not NodeState.GONE and not task.done():
+        await asyncio.sleep(0.01)
+    task.cancel()
+
+    assert states == [NodeState.LEAVING] * 3
 
 
 class _RegionSeen:

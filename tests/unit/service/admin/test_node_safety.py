@@ -9,16 +9,23 @@ from typing import TYPE_CHECKING
 import pytest
 from typing_extensions import override
 
+from rucket.jobs.delivery.event_delivery import STREAM as EVENT_STREAM
 from rucket.model.errors import LogPositionLostError, RegionNeedsNode
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.model.records import NodeState
+from rucket.model.records import NodeState, StreamPosition
 from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
 from rucket.ports.log import LogEntry
 from rucket.service.admin import node_safety
 from rucket.service.admin.cluster_administration import remove_node
 from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.redundancy_survey import Survey
-from rucket.state.commands import ChangeClusterNode, CreateBucket, PutObject, encode_command
+from rucket.state.commands import (
+    ChangeClusterNode,
+    CreateBucket,
+    NoteStream,
+    PutObject,
+    encode_command,
+)
 from rucket.state.rows import cluster_nodes
 from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of
 from tests.unit.state.applied_log import an_id, in_blobs, metadata
@@ -270,3 +277,20 @@ def test_a_check_fails_if_its_counts_may_be_outdated(monkeypatch, event, reason)
 
     assert not verdict.is_safe
     assert reason in verdict.reasons[0]
+
+
+@pytest.mark.parametrize("stream", [EVENT_STREAM, "notifications/hook:webhook"])
+async def test_the_last_node_with_undelivered_events_is_not_safe_to_destroy(stream) -> None:
+    gateway, holders = await _gateway(_Cluster(SIX)), {"e", "f"}
+    gateway.repair_backlog.has_peer_with_log = lambda names, _: not holders.isdisjoint(names)
+    await gateway.commits.commit(NoteStream(bytes(ID_SIZE_BYTES), stream, StreamPosition(1, 0), ()))
+    gateway.open_log().is_truncated = True
+    assert (await check_nodes(gateway, ["f"], Check.DESTROY)).is_safe
+
+    await _change(gateway, "e", state=NodeState.LEAVING)
+
+    (reason,) = (await check_nodes(gateway, ["f"], Check.DESTROY)).reasons
+    assert "undelivered events" in reason
+    assert (await check_nodes(gateway, ["f"], Check.STOP)).is_safe
+    gateway.open_log().is_truncated = False
+    assert (await check_nodes(gateway, ["f"], Check.DESTROY)).is_safe

@@ -562,7 +562,7 @@ groups:
       severity: critical
     annotations:
       summary: Audit records from node {{ $labels.node }} were dropped
-      description: The audit {{ $labels.sink }} is failing or too slow, so the queue of per-request audit records is full.
+      description: The audit {{ $labels.sink }} is failing or too slow, so the queue of per-request audit records is full. Records are also dropped if a gateway is killed.
       runbook: docs/reference/alerts.md#rucketauditrecordsdropped
   - alert: RucketAuditChangesWait
     expr: min by (region, sink) (rucket_audit_oldest_change_age_seconds) > 600

@@ -20,6 +20,7 @@ from rucket.datadir.machine_disks import format_paths
 from rucket.datadir.machine_records import DiskRecord, KnownDisk, write_record
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -72,6 +73,7 @@ def find_growth(settings: Settings, disks: DiskSet) -> Growth | None:
             "Wait until `rucket admin status` shows every disk as ok or full, and restart the "
             "server"
         )
+    _require_finalized(settings, disks)
     if len(store.disks) + len(spare) != count:
         raise DataDirectoryError(
             f"machine.grow_to is {count}, but the store has {len(store.disks)} disks, and "
@@ -103,6 +105,19 @@ def find_growth(settings: Settings, disks: DiskSet) -> Growth | None:
     return Growth(
         store, replace(store, disks=store.disks + added, grown=layout), tuple(spare), space
     )
+
+
+def _require_finalized(settings: Settings, disks: DiskSet) -> None:
+    """Refuses the first growth during an upgrade, which the earlier release may not support."""
+    store = disks.store
+    if settings.storage.finalizes_upgrades or store.grown is not None:
+        return
+    identity = DataDirectory(str(store.data_dir(0, disks.working[0])), OsDisk()).check()
+    if identity is not None and identity.announced_version < NEWEST_CLUSTER_VERSION:
+        raise DataDirectoryError(
+            "the store cannot grow while you can still roll back its upgrade. Run `rucket cluster "
+            "finish-upgrade`, and restart the server"
+        )
 
 
 def begin_growth(growth: Growth, disks: DiskSet) -> None:

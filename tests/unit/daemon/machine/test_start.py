@@ -25,6 +25,8 @@ from rucket.datadir.machine_records import DiskRecord, Store, write_record
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.device_preparation import read_registry
 from tests.support.server import free_ports
 
@@ -212,6 +214,24 @@ def test_the_check_previews_a_growth_and_writes_nothing() -> None:
     (Path("data4") / "machine.json").write_text("{}")
     with pytest.raises(DataDirectoryError, match="a disk is missing"):
         check_machine_start(_settings(disks, grow_to=6))
+
+
+def test_a_store_grows_only_after_its_upgrade_is_finalized(monkeypatch) -> None:
+    _create_store()
+    store = find_store({Path(each): inspect_disk(Path(each)) for each in _DISKS})
+    node = DataDirectory(str(store.data_dir(0, Path("data1").absolute())), OsDisk())
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("rucket.datadir.data_directory.NEWEST_CLUSTER_VERSION", 8)
+        node.prepare(SystemClock(), SystemRandom())
+    monkeypatch.setenv("RUCKET__STORAGE__FINISH_UPGRADES", "manual")
+    settings = _settings([*_DISKS, "data5", "data6"], grow_to=6)
+
+    with pytest.raises(DataDirectoryError, match="rucket cluster finish-upgrade"):
+        check_machine_start(settings)
+
+    node.upgrade_format(NEWEST_CLUSTER_VERSION)
+    check_machine_start(settings, (previews := []).append)
+    assert "The next start adds the disks" in previews[0]
 
 
 def test_a_store_refuses_too_few_disks() -> None:

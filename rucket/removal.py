@@ -25,7 +25,7 @@ from rucket.state.rows import garbage_since_hlc, reference_count
 from rucket.state.rules.abandoned_blobs import abandoned_at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from rucket.ports.blobs import BlobReader, Blobs, BlobSource, DeviceBlobStore
     from rucket.ports.disk import Disk, File
@@ -182,8 +182,10 @@ class Devices(Protocol):
         """Opens a copy of the blob on any device except the given one, or returns None."""
         ...
 
-    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
-        """Deletes the copies of the blob on all devices except the given one."""
+    def delete_from_other_devices(
+        self, blob_id: BlobId, holder: int, ignored: Collection[int] = ()
+    ) -> None:
+        """Deletes the copies of the blob on all devices except `holder` and the `ignored` ones."""
         ...
 
 
@@ -214,7 +216,7 @@ class RelocationMaps(Protocol):
 def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id: BlobId) -> bool:
     """Deletes a blob from a device that is being drained. Returns False if the blob must be kept.
 
-    This is safe because the caller has synced a verified copy, and the copy can be opened. A
+    This is safe because the caller owns the blob and has verified a copy, which can be opened. A
     hidden fragment needs no copy if a census has just found the same fragment in another slot, or
     if its header is damaged (`rucket.store.blobs.hidden_fragments`).
     """
@@ -226,14 +228,16 @@ def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id
     return True
 
 
-def remove_device_copies(devices: Devices, holder: int, blob_id: BlobId) -> None:
+def remove_device_copies(
+    devices: Devices, holder: int, blob_id: BlobId, ignored: Collection[int] = ()
+) -> None:
     """Deletes a blob's extra copies, which a drain or a rescue created on other devices.
 
     `holder` is the blob's original device, where nothing is deleted. This is safe in two cases.
-    Either the caller has just read and verified the whole blob on the original device, or the blob
-    was deleted while the caller was copying it.
+    Either the caller owns the blob and has just verified all of it on the original device, or the
+    blob was deleted while the caller was copying it. The `ignored` devices keep their files.
     """
-    devices.delete_from_other_devices(blob_id, holder)
+    devices.delete_from_other_devices(blob_id, holder, ignored)
 
 
 def remove_emptied_segment(disk: Disk, maps: RelocationMaps, path: str) -> None:

@@ -11,6 +11,7 @@ from rucket.ports.blobs import Blobs, BlobWriter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
+    from contextlib import AbstractContextManager
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
@@ -64,6 +65,13 @@ class ReplicaStore(Blobs, Protocol):
 
         From cluster version 5, replicas from the same segment need only one sync, which is shared
         between concurrent callers.
+        """
+        ...
+
+    def own(self, file_ids: Sequence[BlobId]) -> AbstractContextManager[list[BlobId]]:
+        """Excludes other jobs from the blobs of some files, without waiting for those jobs.
+
+        Yields the files whose blobs the caller now owns (`rucket.store.blobs.ownership`).
         """
         ...
 

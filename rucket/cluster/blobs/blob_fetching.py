@@ -136,14 +136,20 @@ class BlobFetcher:
                     by_source.setdefault(source, []).append(blob_id)
             for source, blob_ids in by_source.items():
                 for replicas in _read_batches(source, blob_ids):
-                    referenced = referenced_among(self._index, replicas)
-                    if referenced:
-                        self._local.store_replicas([(each, replicas[each]) for each in referenced])
-                    for blob_id in referenced:
+                    for blob_id in self._store_replicas(replicas):
                         del untried[blob_id]
                         on_stored(blob_id, len(replicas[blob_id]))
                     # An empty batch costs nothing, so the job pauses after a pass without progress.
                     yield sum(len(data) + REQUEST_COST_BYTES for data in replicas.values())
+
+    def _store_replicas(self, replicas: Mapping[BlobId, Buffer]) -> list[BlobId]:
+        """Stores the replicas that are referenced and have no other owner. Returns their IDs."""
+        referenced = referenced_among(self._index, replicas)
+        if not referenced:
+            return []
+        with self._local.own(referenced) as owned:
+            self._local.store_replicas([(each, replicas[each]) for each in owned])
+        return owned
 
     def likely_sources(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the reachable nodes that probably have a replica, in the order to try them.
@@ -180,18 +186,15 @@ class BlobFetcher:
             if sources := self._sources(census):
                 source = sources[position % len(sources)]
                 requested.append((census, source.start_read(census.blob_id, 0, census.size_bytes)))
-        replicas: list[tuple[BlobId, bytes]] = []
+        replicas: dict[BlobId, bytes] = {}
         for census, pending_read in requested:
             try:
-                data = _wait_for(pending_read)
+                replicas[census.blob_id] = _wait_for(pending_read)
             except (DeviceError, FileNotFoundError):
                 continue
-            if self._is_referenced(census.blob_id):
-                replicas.append((census.blob_id, data))
-        if replicas:
-            self._local.store_replicas(replicas)
-            yield sum(len(data) + REQUEST_COST_BYTES for _, data in replicas)
-        return [blob_id for blob_id, _ in replicas]
+        if stored := self._store_replicas(replicas):
+            yield sum(len(replicas[each]) + REQUEST_COST_BYTES for each in stored)
+        return stored
 
     def fetch_replica(self, census: Census) -> Generator[int, None, bool]:
         """Copies a replica from the first node that delivers it. Returns whether it was stored."""
@@ -345,10 +348,11 @@ class BlobFetcher:
         return False
 
     def _finish(self, census: Census, writer: BlobWriter, may_store: Callable[[], bool]) -> bool:
-        with self._lock:
-            if not (self._is_referenced(census.blob_id) and may_store()):
-                return False
-        writer.finish()
+        with self._local.own([census.blob_id]) as owned:
+            with self._lock:
+                if not (owned and self._is_referenced(census.blob_id) and may_store()):
+                    return False
+            writer.finish()
         return True
 
     def _write(

@@ -79,6 +79,12 @@ class Census:
         return self.count() - required_count(self.blob_id)
 
     @property
+    def survives_node(self) -> bool:
+        """Whether the blob stays readable without any one node and all of its fragments."""
+        required = required_count(self.blob_id)
+        return min((self.count([node]) for node in self.nodes), default=0) >= required
+
+    @property
     def is_lost(self) -> bool:
         """Whether the blob is unreadable although every node has responded."""
         return self.spare_count < 0 and not self.unreachable

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
@@ -35,6 +35,7 @@ class RepairPorts:
         available_bytes: Returns how much the space budget allows repair to write.
         is_converting: Returns whether the single copies of a converted server await re-encoding.
             Their replicas would need more space than their fragments.
+        reinstate: See `NodeQuarantine.reinstate`.
     """
 
     local: ReplicaStore
@@ -50,3 +51,4 @@ class RepairPorts:
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None
     available_bytes: Callable[[], float] = lambda: math.inf
     is_converting: Callable[[], bool] = lambda: False
+    reinstate: Callable[[BlobId], Sequence[BlobId]] = lambda _: ()

@@ -255,13 +255,13 @@ class RepairTransfers:
     def _within_budget(self, censuses: Sequence[Census]) -> list[Census]:
         """Returns the blobs that fit into the space budget, and holds the remaining blobs.
 
-        A blob that one more failure would destroy may use the space of clients. So may the
-        replacement of a damaged file, which frees that file.
+        A blob that the loss of one more node would destroy may use the space of clients. So may
+        the replacement of a damaged file, which frees that file.
         """
         available_bytes = self._ports.available_bytes() if censuses else 0
         allowed = []
-        for census in sorted(censuses, key=lambda each: each.spare_count):
-            is_exempt = census.spare_count == 0 or self._missing.is_damaged(census.blob_id)
+        for census in sorted(censuses, key=lambda each: (each.survives_node, each.spare_count)):
+            is_exempt = not census.survives_node or self._missing.is_damaged(census.blob_id)
             if is_exempt or census.size_bytes <= available_bytes:
                 available_bytes -= census.size_bytes
                 allowed.append(census)
@@ -328,11 +328,18 @@ class RepairTransfers:
             wanted.missing_since_s = None
         elif wanted.missing_since_s is None:
             wanted.missing_since_s = now_s
+            self._use_quarantine(wanted)
         elif now_s - wanted.missing_since_s >= LOST_AFTER_S:
             self._lost.add(census)
             del self._missing[census.blob_id]
 
+    def _use_quarantine(self, wanted: WantedBlob) -> None:
+        """Makes the intact blocks of quarantined files available, because other data is lacking."""
+        self._missing.damaged.update(self._ports.reinstate(wanted.blob_id))
+
     def _record_failure(self, wanted: WantedBlob) -> None:
+        if wanted.has_failed:  # The first attempt may not have asked all nodes.
+            self._use_quarantine(wanted)
         wanted.has_failed = True
         wanted.due_s = self._ports.clock.monotonic_s() + REPLACEMENT_RETRY_S
         self._report_unrecoverable(wanted)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.census import fragment_number_of, take_census
+from rucket.cluster.blobs.census import fragment_number_of, full_spare_count, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.erasure import HEADER_SIZE_BYTES
@@ -21,6 +21,7 @@ from rucket.cluster.members import slots_of
 from rucket.cluster.slots import file_in, slot_name
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.replicas import BlobHead
+from rucket.store.blobs.failover_readers import UNREADABLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -50,8 +51,20 @@ def is_counted(
     """Returns whether a recent census finds the fragment that starts with `header` in any slot."""
     started_s = clock.monotonic_s()
     (census,) = take_census(local, members, [blob_of(file_id)])
-    is_found = fragment_number_of(file_id, BlobHead(0, header)) in census.fragment_numbers.values()
+    if header == UNREADABLE:
+        is_found = census.spare_count >= full_spare_count(file_id, members.map.policy.replica_count)
+    else:
+        number = fragment_number_of(file_id, BlobHead(0, header))
+        is_found = number in census.fragment_numbers.values()
     return is_found and clock.monotonic_s() - started_s <= CENSUS_AGE_S_MAX
+
+
+def is_surplus(local: ReplicaStore, members: Members, file_id: BlobId) -> bool:
+    """Returns whether a local file belongs on another node, and all holders have their files."""
+    holders = slots_of(members.map, blob_of(file_id))
+    if slot_name(members.local_name, file_id) in holders:
+        return False
+    return take_census(local, members, [blob_of(file_id)])[0].is_complete_on(holders)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,9 +129,11 @@ class SurplusRemoval:
         for file_id, evidence in zip(blob_ids, self._query_holders(blob_ids), strict=True):
             census, slot = evidence.census, slot_name(self._members.local_name, file_id)
             holders = slots_of(evidence.cluster_map, census.blob_id)
-            is_surplus = slot not in holders and census.is_complete_on(holders)
-            if not (is_surplus and self._delete(slot, evidence)):
-                retained.append(file_id)
+            if slot not in holders and census.is_complete_on(holders):
+                with self._local.own([file_id]) as owned:
+                    if owned and self._delete(slot, evidence):
+                        continue
+            retained.append(file_id)
         return retained
 
     def remove_duplicate(self, blob_id: BlobId) -> bool:
@@ -127,7 +142,8 @@ class SurplusRemoval:
         This is safe because the number of distinct fragments stays the same, and because the other
         holder never deletes its fragment as a duplicate (`fragment_keepers`).
 
-        Returns whether the slot is free. A different fragment on another local disk is kept.
+        The caller must own the blob. Returns whether the slot is free. A different fragment on
+        another local disk is kept.
         """
         (evidence,) = self._query_holders([blob_id])
         census, slot = evidence.census, slot_name(self._members.local_name, blob_id)

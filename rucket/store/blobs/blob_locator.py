@@ -107,7 +107,11 @@ class BlobLocator:
         if first in self._table.devices:
             yield first
         ranked = self._table.spread.ranked(blob_id)
-        for number in dict.fromkeys((ranked[0], self.origin_device(blob_id), *ranked)):
+        origin = self.origin_device(blob_id)
+        # Repair cannot delete from a read-only disk, so a leaving file must not hide another file.
+        if origin in self._table.devices and self.is_draining(origin):
+            origin = ranked[0]
+        for number in dict.fromkeys((ranked[0], origin, *ranked)):
             if number != first and number in self._table.devices:
                 yield number
 
@@ -232,5 +236,10 @@ class BlobLocator:
         return next(self._holders(blob_id), self.device_of(blob_id))
 
     def is_on_other_device(self, blob_id: BlobId, holder: int) -> bool:
-        """Returns whether any device other than the given one has the blob. This call blocks."""
-        return any(number != holder for number in self._holders(blob_id))
+        """Returns whether a responsive device other than `holder` has the blob. Blocks."""
+        return any(
+            self._holds(number, blob_id)
+            for number in self.search_order(blob_id)
+            if number != holder
+            and not (self._table.devices[number].is_old or self._table.is_unresponsive(number))
+        )

@@ -74,6 +74,11 @@ class DeviceFlags:
         self._subscribers: list[Callable[[int], None]] = []
 
     @property
+    def directory(self) -> str:
+        """The directory of the flag files."""
+        return self._directory
+
+    @property
     def return_count(self) -> int:
         """How many returns of devices this instance has seen. Does not block."""
         return sum(self._generations.copy().values())

@@ -3,20 +3,19 @@
 A blob file is moved as follows:
 
 1. Copy the file, verifying each block.
-2. For a fragment, compare the files of its slot again, and discard the copy if repair has replaced
-   the fragment (`rucket.store.blobs.hidden_fragments`).
-3. Link and sync the copy.
-4. Remove the source. If the source was deleted in the meantime, remove the copy instead. The copy
-   of a deleted fragment is left to orphan collection.
+2. Own the blob (`rucket.store.blobs.ownership`). Discard the copy if the source is gone, or if
+   repair has replaced the fragment (`rucket.store.blobs.hidden_fragments`).
+3. Link and sync the copy. If garbage collection has just deleted the source, remove the copy.
+4. Own the blob again, check that the copy still exists, and remove the source.
 
 A replica in a mirror is moved in the same way, and the mirror is removed once it is empty.
 
 A segment is moved as follows:
 
-1. Lock the segment and copy its live records, verifying each block. Link and sync the copies.
+1. Lock the segment, and copy each live record with the first three steps above.
 2. If an expected record is missing, leave the segment in place.
 3. Remove the relocation map entries that point into the segment.
-4. Remove the copies of records that were deleted in the meantime, and then the segment.
+4. Remove the segment.
 
 Every copy is a file, because the ID of a packed blob refers to its original segment. Readers try
 the device encoded in the blob ID first and then the other devices. Open readers are not affected.
@@ -25,29 +24,31 @@ A crash at any point loses nothing, because the source is removed only after the
 partial copy left by a crash is removed before the new copy is linked.
 
 Each pass covers the whole device. The device is empty when a pass finds nothing, because a draining
-device has received no new blobs since startup. Damaged blobs stay in place for the scrubber to
-quarantine. A read-only device cannot be emptied, so `rucket.store.blobs.rescue` copies its blobs
-instead.
+device has received no new blobs since startup. A damaged blob stays in place for the scrubber,
+unless another device has an intact copy. A read-only device cannot be emptied, so
+`rucket.store.blobs.rescue` copies its blobs instead.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
-from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
+from rucket.model.errors import CorruptionError, DeviceError, DeviceHungError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.hidden_fragments import (
     WAITING_REASON,
     DrainAction,
     IsCounted,
     drain_action,
+    ignored_devices,
     may_link_copy,
+    may_remove_source,
 )
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
+    from rucket.ports.blobs import BlobWriter
     from rucket.ports.disk import File
     from rucket.store.blobs.blob_ids import PackedOrigin
     from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -88,14 +90,18 @@ def copy_blob(
     size_bytes: int,
     read: Callable[[int, int], bytes],
     is_counted: IsCounted = lambda _file_id, _header: False,
+    has_source: Callable[[], bool] = lambda: True,
 ) -> Generator[int, None, bool]:
     """Copies a blob from its current device to another device.
 
     Yields the number of bytes read and written after each step.
 
+    Args:
+        has_source: Returns False once the source has been deleted.
+
     Returns:
-        True if the copy is complete and durable. False if the copy was discarded, because the
-        fragments of its slot changed in the meantime.
+        True if the copy is complete and durable. False if the copy was discarded, because another
+        job owns the blob, or its files changed in the meantime.
 
     Raises:
         CorruptionError: The source is corrupt. No new copy is created.
@@ -106,16 +112,78 @@ def copy_blob(
             chunk = read(offset, min(CHUNK_SIZE_BYTES, size_bytes - offset))
             writer.write(chunk)
             yield 2 * len(chunk)
-        if not may_link_copy(node_blobs, source_device, blob_id, is_counted):
-            writer.abort()
+        return _link_copy(node_blobs, source_device, blob_id, writer, is_counted, has_source)
+    finally:
+        writer.abort()  # This does nothing to a finished blob.
+
+
+def _link_copy(
+    node_blobs: NodeBlobs,
+    source_device: int,
+    blob_id: BlobId,
+    writer: BlobWriter,
+    is_counted: IsCounted,
+    has_source: Callable[[], bool],
+) -> bool:
+    ignored = ignored_devices(node_blobs, source_device)
+    with node_blobs.own([blob_id]) as owned:
+        if not (owned and has_source()):
+            return False
+        if not may_link_copy(node_blobs, source_device, blob_id, is_counted, ignored):
             return False
         # A crash may have left an incomplete copy.
-        removal.remove_device_copies(node_blobs, source_device, blob_id)
-        writer.finish()
-    except BaseException:
-        writer.abort()
-        raise
+        removal.remove_device_copies(node_blobs, source_device, blob_id, ignored)
+        try:
+            writer.finish()
+        except FileExistsError as error:
+            raise DeviceHungError(
+                f"cannot move blob {blob_id.hex()}, because its destination does not respond or "
+                "has failed. Check the disks with `rucket admin device list`"
+            ) from error
+        if has_source():
+            return True
+        removal.remove_device_copies(node_blobs, source_device, blob_id, ignored)
+        return False
+
+
+@contextmanager
+def source_errors_as_corruption(blob_id: BlobId) -> Iterator[None]:
+    """Reports an I/O error of a source as damage to one blob, so that the other blobs can move."""
+    try:
+        yield
+    except DeviceError as error:
+        if error.is_inconclusive:
+            raise
+        raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
+
+
+def source_reader(
+    read: Callable[[int, int], bytes], blob_id: BlobId
+) -> Callable[[int, int], bytes]:
+    """Wraps a read function in `source_errors_as_corruption`."""
+
+    def checked_read(offset: int, size_bytes: int) -> bytes:
+        with source_errors_as_corruption(blob_id):
+            return read(offset, size_bytes)
+
+    return checked_read
+
+
+def _has_file(source: FileBlobs | MirroredBlobs, blob_id: BlobId) -> bool:
+    """Returns whether a store has a file, whether intact or damaged."""
+    try:
+        with source_errors_as_corruption(blob_id):
+            source.open(blob_id).close()
+    except FileNotFoundError:
+        return False
+    except CorruptionError:
+        pass
     return True
+
+
+def _has_record(file: File, segment_id: bytes, offset_bytes: int, path: str) -> bool:
+    found = read_record_header(file, segment_id, offset_bytes, path)
+    return found is None or not found.is_deleted
 
 
 def has_intact_copy(
@@ -260,65 +328,56 @@ class DeviceDrain:
 
     def _move_blob(self, source: FileBlobs | MirroredBlobs, blob_id: BlobId) -> Iterator[int]:
         yield _OPEN_COST_BYTES
+        if not _has_file(source, blob_id):
+            return
+        action = drain_action(self._node_blobs, self._number, blob_id, self._is_counted)
+        if action is DrainAction.WAIT:
+            self._skip(f"blob {blob_id.hex()}", WAITING_REASON)
+        elif action is DrainAction.DISCARD:
+            self._remove_source(source, blob_id, 0)
+        else:
+            try:
+                yield from self._copy_and_remove(source, blob_id)
+            except CorruptionError as error:
+                # An intact copy hides the damage, so the scrubber would never report it.
+                is_hidden = yield from has_intact_copy(self._node_blobs, self._number, blob_id)
+                if not (is_hidden and self._remove_source(source, blob_id, 0)):
+                    self._skip(f"blob {blob_id.hex()}", str(error))
+            except NoFreeDiskError:
+                pass  # The node has one disk fewer, so the cluster re-encodes or moves the blob.
+
+    def _copy_and_remove(self, source: FileBlobs | MirroredBlobs, blob_id: BlobId) -> Iterator[int]:
         try:
-            reader = source.open(blob_id)
+            with source_errors_as_corruption(blob_id):
+                reader = source.open(blob_id)
         except FileNotFoundError:
             return
-        except CorruptionError as error:
-            self._skip(f"blob {blob_id.hex()}", str(error))
-            return
-        try:
-            action = drain_action(self._node_blobs, self._number, blob_id, self._is_counted)
-            if action is DrainAction.WAIT:
-                self._skip(f"blob {blob_id.hex()}", WAITING_REASON)
-                return
-            if action is not DrainAction.DISCARD:
-                is_copied = yield from copy_blob(
-                    self._node_blobs,
-                    self._number,
-                    blob_id,
-                    reader.size_bytes,
-                    reader.read,
-                    self._is_counted,
-                )
-                if not is_copied:
-                    return  # The next pass decides again.
-        except CorruptionError as error:
-            if not (yield from self._is_replaced(blob_id)):
-                self._skip(f"blob {blob_id.hex()}", str(error))
-                return
-        except NoFreeDiskError:
-            return  # The node has one disk fewer now, so the cluster re-encodes or moves the blob.
-        finally:
-            reader.close()
-        self._remove_source(source, blob_id, reader.size_bytes)
+        with closing(reader):
+            is_copied = yield from copy_blob(
+                self._node_blobs,
+                self._number,
+                blob_id,
+                reader.size_bytes,
+                source_reader(reader.read, blob_id),
+                self._is_counted,
+                partial(_has_file, source, blob_id),
+            )
+        if is_copied:  # Otherwise, the next pass decides again.
+            self._remove_source(source, blob_id, reader.size_bytes)
 
     def _remove_source(
         self, source: FileBlobs | MirroredBlobs, blob_id: BlobId, size_bytes: int
-    ) -> None:
-        try:
-            source.open(blob_id).close()
-        except FileNotFoundError:
-            # The blob was deleted during the copy, possibly before the copy was linked.
-            # A fragment is left to orphan collection, because repair may have just rebuilt it.
-            if coding_of(blob_id) is None:
-                removal.remove_device_copies(self._node_blobs, self._number, blob_id)
-            return
-        with self._recording_write_errors():
-            is_moved = removal.remove_drained_file(source, self._node_blobs, self._number, blob_id)
+    ) -> bool:
+        """Removes a file that another device has made needless. Returns whether it did so."""
+        node_blobs, number = self._node_blobs, self._number
+        with node_blobs.own([blob_id]) as owned:
+            if not (owned and may_remove_source(node_blobs, number, blob_id, self._is_counted)):
+                return False
+            with self._recording_write_errors():
+                is_moved = removal.remove_drained_file(source, node_blobs, number, blob_id)
         if is_moved:
             self._observer.moved(size_bytes)
-
-    def _is_replaced(self, file_id: BlobId) -> Generator[int, None, bool]:
-        """Returns whether an intact fragment hides a file whose header is damaged.
-
-        No census counts such a file, and the scrubber would never quarantine it.
-        """
-        if coding_of(file_id) is None:
-            return False
-        if self._number in self._node_blobs.headers_by_device(file_id, 1):
-            return False
-        return (yield from has_intact_copy(self._node_blobs, self._number, file_id))
+        return is_moved
 
     def _move_segment(self, segment_id: bytes) -> Iterator[int]:
         yield _OPEN_COST_BYTES
@@ -347,10 +406,12 @@ class DeviceDrain:
         for record in records:
             blob_id, size_bytes = BlobId(record.header.blob_id), record.header.data_size_bytes
             read = record.blocks(file, path).read
+            has_source = partial(_has_record, file, segment_id, record.location.offset_bytes, path)
             is_copied = yield from copy_blob(
-                self._node_blobs, self._number, blob_id, size_bytes, read
+                self._node_blobs, self._number, blob_id, size_bytes, read, has_source=has_source
             )
-            assert is_copied, "only a fragment's copy is discarded, and segments hold no fragments"
+            if not is_copied and has_source():
+                return  # Another job owns the blob, so the next pass moves the segment.
         missing = contents.describe_missing(
             segment_id,
             self._find_map(segment_id),
@@ -365,12 +426,6 @@ class DeviceDrain:
             self._remove_relocations(
                 segment_id, [*(each.origin for each in records), *contents.deleted_relocated]
             )
-        for record in records:
-            offset = record.location.offset_bytes
-            found = read_record_header(file, segment_id, offset, path)
-            if found is not None and found.is_deleted:
-                blob_id = BlobId(record.header.blob_id)
-                removal.remove_device_copies(self._node_blobs, self._number, blob_id)
         with self._recording_write_errors():
             removal.remove_emptied_segment(self._disk, self._packed.relocations, path)
         for record in records:

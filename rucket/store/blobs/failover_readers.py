@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 IDENTIFYING_BYTES: Final = 256
 """This many bytes from the start of a piece include its header (`rucket.cluster.erasure`)."""
 
+UNREADABLE: Final = b""
+"""Stands for a header that fails with an I/O error. The file may hold any fragment."""
+
 
 class FailoverReader:
     """A `BlobReader` for a whole blob.

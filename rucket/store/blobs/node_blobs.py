@@ -49,14 +49,15 @@ from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_space import DeviceSpace
 from rucket.store.blobs.device_table import DeviceTable
 from rucket.store.blobs.device_writers import DeviceWriter, SlotWriter, no_free_disk
-from rucket.store.blobs.failover_readers import FailoverReader, FragmentFailoverReader
+from rucket.store.blobs.failover_readers import UNREADABLE, FailoverReader, FragmentFailoverReader
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.node_listing import NodeListing
+from rucket.store.blobs.ownership import BlobOwnership
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import choose_device
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader
@@ -138,11 +139,16 @@ class NodeBlobs(Blobs):
         self.holder_of = self._locator.holder_of
         self.is_on_other_device = self._locator.is_on_other_device
         self.list_groups = self._listing.list_groups
+        self.own = BlobOwnership(disk, flags.directory, random).own
 
     @property
     def has_replicas(self) -> bool:
         """Whether this node belongs to a cluster, whose other nodes also store blobs."""
         return self._has_replicas
+
+    def unresponsive_devices(self) -> set[int]:
+        """Returns the devices whose I/O has stalled. Does not block."""
+        return set(filter(self._table.is_unresponsive, self._table.devices))
 
     def device_returned(self, number: int, capacity_bytes: int, disks: Mapping[str, str]) -> None:
         """See `DeviceTable.device_returned`."""
@@ -215,15 +221,15 @@ class NodeBlobs(Blobs):
         for number in self._locator.search_order(blob_id):
             device = self._table.devices[number]
             is_leaving = device.is_draining or self._table.flags.has(number, DeviceFlag.LOST)
-            if number != holder and not is_leaving:
+            if number != holder and not (is_leaving or self._table.is_unresponsive(number)):
                 with contextlib.suppress(FileNotFoundError, OperatingError):
                     return device.blobs.open(blob_id)
         return None
 
     def open_on_other_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:
-        """Opens a copy of a blob on any device except the given one, or returns None."""
+        """Opens a copy of a blob on a responsive device other than `holder`, or returns None."""
         for number in self._locator.search_order(blob_id):
-            if number != holder:
+            if number != holder and not self._table.is_unresponsive(number):
                 with contextlib.suppress(FileNotFoundError, OperatingError):
                     return self._table.devices[number].blobs.open(blob_id)
         return None
@@ -387,16 +393,18 @@ class NodeBlobs(Blobs):
             "missing or draining devices"
         )
 
-    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
-        """Removes the copies of a blob from all devices except the given one.
+    def delete_from_other_devices(
+        self, blob_id: BlobId, holder: int, ignored: Collection[int] = ()
+    ) -> None:
+        """Removes the copies of a blob from all devices except `holder` and the `ignored` devices.
 
         A copy on a read-only device becomes an orphan and is removed once the device is writable.
         A copy on a draining device is kept. The drain of that device would otherwise conclude that
         the blob has been deleted, and remove the remaining copies.
         """
         for number, device in self._table.devices.items():
-            is_source = number == holder or device.is_draining
-            if not is_source and not self._table.flags.has(number, DeviceFlag.LOST):
+            is_kept = number == holder or device.is_draining or number in ignored
+            if not is_kept and not self._table.flags.has(number, DeviceFlag.LOST):
                 try:
                     device.blobs.delete(blob_id)
                 except DeviceError as error:
@@ -507,24 +515,21 @@ class NodeBlobs(Blobs):
         for file_id in slot_ids(blob_id) if slot_of(blob_id) is None else [blob_id]:
             self._delete_file(file_id, self._table.devices)
 
-    def headers_by_device(self, file_id: BlobId, size_bytes: int) -> dict[int, bytes]:
-        """Returns the first bytes of each readable file with this ID.
+    def headers_by_device(
+        self, file_id: BlobId, size_bytes: int, ignored: Collection[int] = ()
+    ) -> dict[int, bytes]:
+        """Returns the first bytes of each file with this ID, unless those bytes are corrupt.
+
+        A file that fails with an I/O error is listed as `UNREADABLE`.
 
         Raises:
             DeviceError: A device may have an intact file that cannot be read at the moment.
         """
-        return self._read_headers(file_id, size_bytes, skips_hung=False)
-
-    def _read_headers(
-        self, file_id: BlobId, size_bytes: int, *, skips_hung: bool
-    ) -> dict[int, bytes]:
         headers = {}
         for number, device in self._table.devices.items():
-            if self._table.flags.has(number, DeviceFlag.LOST):
+            if number in ignored or self._table.flags.has(number, DeviceFlag.LOST):
                 continue
             if self._table.is_unresponsive(number):
-                if skips_hung:
-                    continue
                 raise DeviceHungError(
                     f"cannot compare the fragments of {file_id.hex()}, because device {number} "
                     f"({device.path}) does not respond. Check that disk"
@@ -532,14 +537,17 @@ class NodeBlobs(Blobs):
             try:
                 with contextlib.closing(device.blobs.open(file_id)) as reader:
                     headers[number] = reader.read(0, min(size_bytes, reader.size_bytes))
-            except (FileNotFoundError, OperatingError) as error:
-                if isinstance(error, DeviceError) and error.is_inconclusive:
+            except DeviceError as error:
+                if error.is_inconclusive:
                     raise
+                headers[number] = UNREADABLE
+            except (FileNotFoundError, OperatingError):
+                pass
         return headers
 
     def delete_fragment(self, file_id: BlobId, header: bytes) -> bool:
         """See `ReplicaStore.delete_fragment`."""
-        headers = self._read_headers(file_id, len(header), skips_hung=True)
+        headers = self.headers_by_device(file_id, len(header), self.unresponsive_devices())
         matching = [number for number, each in headers.items() if each == header]
         self._delete_file(file_id, matching)
         # Nothing is ever deleted from an old device, so its files must not block the slot.

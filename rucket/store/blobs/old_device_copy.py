@@ -61,6 +61,7 @@ class OldDeviceCopy:
         self._node_blobs = node_blobs
         self._select = select
         self._is_current = is_current
+        self._has_postponed = False
         self._passes = PassRunner(self._pass)
 
     def step(self) -> int:
@@ -73,6 +74,7 @@ class OldDeviceCopy:
         return self._passes.step() if not self.is_complete and self._is_current() else 0
 
     def _pass(self) -> Iterator[int]:
+        self._has_postponed = False
         listing, unreadable_count = self._device.blobs.walk_ids(None), 0
         while page := [file_id for file_id, _ in islice(listing, _IDS_PER_PAGE)]:
             batch: list[tuple[BlobId, bytes]] = []
@@ -83,10 +85,12 @@ class OldDeviceCopy:
                 except _UnreadableError:
                     unreadable_count += 1
                 if sum(len(data) for _, data in batch) >= _BATCH_SIZE_BYTES:
-                    self._node_blobs.store_replicas(batch)
+                    self._store(batch)
                     batch = []
-            self._node_blobs.store_replicas(batch)
+            self._store(batch)
             yield _OPEN_COST_BYTES
+        if self._has_postponed:
+            return
         self._node_blobs.require_present(self._device.number)
         self.is_complete = True
         _logger.warning(
@@ -95,6 +99,12 @@ class OldDeviceCopy:
             self._device.path,
             unreadable_count,
         )
+
+    def _store(self, batch: Sequence[tuple[BlobId, bytes]]) -> None:
+        replicas = dict(batch)
+        with self._node_blobs.own(list(replicas)) as owned:
+            self._node_blobs.store_replicas([(each, replicas[each]) for each in owned])
+        self._has_postponed |= len(owned) < len(replicas)
 
     def _copy(self, file_id: BlobId, batch: list[tuple[BlobId, bytes]]) -> Iterator[int]:
         """Copies a file, or adds it to `batch` if it is small."""
@@ -114,7 +124,11 @@ class OldDeviceCopy:
                 for offset in range(0, reader.size_bytes, CHUNK_SIZE_BYTES):
                     writer.write(chunk := _read_chunk(reader, offset))
                     yield 2 * len(chunk)
-                writer.finish()
+                with self._node_blobs.own([file_id]) as owned:
+                    if not owned:
+                        self._has_postponed = True
+                    elif not self._node_blobs.is_on_other_device(file_id, self._device.number):
+                        writer.finish()
             finally:
                 writer.abort()  # This does nothing to a finished blob.
 

@@ -7,7 +7,8 @@
 
 If other nodes or regions can replace the blob, `preserve` leaves it in use, because its intact
 blocks may be needed for reads and for the repair itself. Otherwise, `isolate` moves the file, and
-reads of the object fail immediately. Renaming the file back restores the previous state.
+reads of the object fail immediately. Renaming the file back restores the previous state, and
+`reinstate` does so for repair. A drain copies the files that may still be needed to another device.
 """
 
 from __future__ import annotations
@@ -18,14 +19,22 @@ from typing import TYPE_CHECKING
 
 from rucket import removal
 from rucket.model import layout
-from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    DeviceUnavailableError,
+    StorageFullError,
+)
+from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
+from rucket.store.blobs.draining import source_errors_as_corruption, source_reader
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.small_documents import list_directory_or_empty, rewrite_file
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from contextlib import AbstractContextManager
 
     from rucket.ports.blobs import BlobSource
     from rucket.ports.disk import Disk
@@ -90,6 +99,53 @@ class FileQuarantine:
                         self._move_file(blob_id, target)
                     else:
                         self._extract_record(store, blob_id, target)
+
+    def has_file(self, blob_id: BlobId) -> bool:
+        """Returns whether the device has a blob outside the quarantine, even a damaged one."""
+        try:
+            self._blobs.open(blob_id).close()
+        except FileNotFoundError:
+            return False
+        except CorruptionError:
+            pass
+        return True
+
+    def reinstate(self, blob_id: BlobId) -> bool:
+        """Puts a quarantined file back into use. Returns False if its checksums are lost."""
+        path = posixpath.join(self._directory, blob_id.hex())
+        try:
+            with contextlib.closing(self._disk.open(path)) as file:
+                self._blobs.files.link_damaged(file, path, blob_id)
+        except (FileNotFoundError, CorruptionError):
+            return False
+        return True
+
+    def copy_to(self, other: FileQuarantine, blob_id: BlobId) -> Iterator[int]:
+        """Durably copies a file and its report to another quarantine. Yields the bytes moved.
+
+        Raises:
+            CorruptionError: The file cannot be read.
+        """
+        disk, directory = other._disk, other._directory
+        disk.make_directory(directory)
+        for name in (blob_id.hex() + _REPORT_SUFFIX, blob_id.hex()):
+            with contextlib.ExitStack() as stack:
+                try:
+                    with source_errors_as_corruption(blob_id):
+                        source = self._disk.open(posixpath.join(self._directory, name))
+                        stack.callback(source.close)
+                        size_bytes = source.size_bytes()
+                except FileNotFoundError:
+                    continue
+                copy = stack.enter_context(contextlib.closing(disk.create_unnamed(directory)))
+                read = source_reader(source.read_at, blob_id)
+                for offset in range(0, size_bytes, _READ_SIZE_BYTES):
+                    copy.write_at(offset, [chunk := read(offset, _READ_SIZE_BYTES)])
+                    yield 2 * len(chunk)
+                copy.sync_data()
+                with contextlib.suppress(FileExistsError):
+                    copy.link(posixpath.join(directory, name))
+        disk.sync_directory(directory)
 
     def _store(self, blob_id: BlobId, report: bytes, place: Callable[[BlobId, str], None]) -> str:
         self._disk.make_directory(self._directory)
@@ -169,13 +225,24 @@ class NodeQuarantine:
 
     Args:
         quarantines: The quarantines, keyed by device number.
+        own: See `ReplicaStore.own`.
     """
 
     def __init__(
-        self, device_of: Callable[[BlobId], int], quarantines: Mapping[int, FileQuarantine]
+        self,
+        device_of: Callable[[BlobId], int],
+        quarantines: Mapping[int, FileQuarantine],
+        own: Callable[
+            [Sequence[BlobId]], AbstractContextManager[Sequence[BlobId]]
+        ] = contextlib.nullcontext,
     ) -> None:
+        self._own = own
         self._device_of = device_of
         self._quarantines = quarantines
+
+    def on_device(self, number: int) -> FileQuarantine:
+        """Returns the quarantine of one device."""
+        return self._quarantines[number]
 
     def holds(self, blob_id: BlobId) -> bool:
         """Returns whether a blob is in the quarantine of any device."""
@@ -187,7 +254,12 @@ class NodeQuarantine:
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
         """See `FileQuarantine.isolate`."""
-        return self._quarantine_of(blob_id).isolate(blob_id, report)
+        with self._own([blob_id]) as owned:
+            if not owned:
+                raise DeviceUnavailableError(
+                    f"a drain is moving blob {blob_id.hex()}, so the next scrub checks it again"
+                )
+            return self._quarantine_of(blob_id).isolate(blob_id, report)
 
     def preserve(self, blob_id: BlobId, report: bytes) -> str:
         """See `FileQuarantine.preserve`."""
@@ -208,10 +280,33 @@ class NodeQuarantine:
         would then hide the replacement from reads.
         """
         quarantines = self._quarantines.values()
-        if any(each.has_intact_copy(blob_id) for each in quarantines):
-            for quarantine in quarantines:
-                with contextlib.suppress(DeviceError, StorageFullError):  # The next scrub retries.
-                    quarantine.retire_damaged(blob_id)
+        with self._own([blob_id]) as owned:
+            if owned and any(each.has_intact_copy(blob_id) for each in quarantines):
+                for quarantine in quarantines:
+                    # The next scrub retries.
+                    with contextlib.suppress(DeviceError, StorageFullError):
+                        quarantine.retire_damaged(blob_id)
+
+    def reinstate(self, blob_id: BlobId) -> list[BlobId]:
+        """Puts a blob's quarantined files back into use, unless the node has other such files.
+
+        Reads and the repair on every node can then use the intact blocks. Returns the file IDs.
+        """
+        with self._own(slot_ids(blob_id)) as owned:
+            return list(filter(self._reinstate_file, owned))
+
+    def _reinstate_file(self, file_id: BlobId) -> bool:
+        candidates = []
+        for quarantine in self._quarantines.values():
+            with contextlib.suppress(DeviceError):  # Skip lost devices.
+                if quarantine.has_file(file_id):
+                    return False
+                candidates.append(quarantine)
+        for quarantine in candidates:
+            with contextlib.suppress(DeviceError, StorageFullError):
+                if quarantine.reinstate(file_id):
+                    return True
+        return False
 
     def _quarantine_of(self, blob_id: BlobId) -> FileQuarantine:
         quarantine = self._quarantines.get(self._device_of(blob_id))

@@ -27,7 +27,7 @@ from rucket.model.errors import CorruptionError, DeviceError, FilePermissionErro
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
-from rucket.store.blobs.draining import copy_blob, has_intact_copy
+from rucket.store.blobs.draining import copy_blob, has_intact_copy, source_reader
 from rucket.store.blobs.hidden_fragments import WAITING_REASON, DrainAction, IsCounted, drain_action
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
-    from rucket.ports.blobs import BlobReader
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
 
@@ -57,6 +56,7 @@ class DeviceRescue:
     Args:
         source: The blobs of the device. No process may write new blobs to the device.
         referenced_blobs: Looks up the referenced blobs in the index.
+        is_surplus: Returns whether the cluster has a file's blob in full without that file.
 
     Attributes:
         is_complete: Whether all referenced blobs exist on other devices.
@@ -71,7 +71,9 @@ class DeviceRescue:
         referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
         is_counted: IsCounted = lambda _file_id, _header: False,
+        is_surplus: Callable[[BlobId], bool] = lambda _: False,
     ) -> None:
+        self._is_surplus = is_surplus
         self._is_counted = is_counted
         self._deferred: set[BlobId] = set()
         self.is_complete = False
@@ -168,7 +170,9 @@ class DeviceRescue:
 
     def _review(self, blob_id: BlobId) -> Iterator[int]:
         yield _LOOKUP_COST_BYTES
-        if blob_id in self._deferred:
+        if self._is_surplus(blob_id):  # The file cannot be deleted from a read-only device.
+            self._skipped.pop(blob_id, None)
+        elif blob_id in self._deferred:
             self._skipped.pop(blob_id, None)
             yield from self._rescue(blob_id)
         elif not self._is_referenced(blob_id) or (
@@ -213,36 +217,21 @@ class DeviceRescue:
             self._skip_blob(blob_id, error)
             return
         try:
-            read = _source_reader(reader, blob_id)
+            read = source_reader(reader.read, blob_id)
             is_copied = yield from copy_blob(
                 self._node_blobs, self._number, blob_id, reader.size_bytes, read, self._is_counted
             )
         except (CorruptionError, NoFreeDiskError) as error:
+            if isinstance(error, NoFreeDiskError):
+                self._deferred.add(blob_id)  # A disk may respond again, or regain free space.
             self._skip_blob(blob_id, error)
             return
         finally:
             reader.close()
         if not is_copied:
             self._deferred.add(blob_id)
-            self._skip_blob(blob_id, "its fragments changed during the copy, so it will be retried")
+            self._skip_blob(blob_id, "another job is changing its files, so it will be retried")
         elif self._node_blobs.has_replicas or self._is_referenced(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._node_blobs, self._number, blob_id)
-
-
-def _source_reader(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:
-    """Returns a read function that reports I/O errors as corruption.
-
-    This keeps source errors from being attributed to the destination device.
-    """
-
-    def read(offset: int, size_bytes: int) -> bytes:
-        try:
-            return reader.read(offset, size_bytes)
-        except DeviceError as error:
-            if error.is_inconclusive:
-                raise
-            raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
-
-    return read

@@ -273,11 +273,13 @@ class _Deleting:
         self.is_elsewhere = blobs.is_on_other_device
         self.open_on_other_device = blobs.open_on_remaining_device
         self.adopt = blobs.adopt
+        self.own = blobs.own
+        self.unresponsive_devices = blobs.unresponsive_devices
         self.record_error = blobs.record_error
 
-    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
+    def delete_from_other_devices(self, blob_id: BlobId, holder: int, ignored) -> None:
         """See `NodeBlobs.delete_from_other_devices`; called before a copy gets its name."""
-        self._blobs.delete_from_other_devices(blob_id, holder)
+        self._blobs.delete_from_other_devices(blob_id, holder, ignored)
         if blob_id == self._victim and not self.is_done:
             self.is_done = True
             self._blobs.delete(blob_id)

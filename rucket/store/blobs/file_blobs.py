@@ -162,7 +162,9 @@ class FileBlobs(DeviceBlobStore):
         return FileBlobWriter(self._disk, path, blob_id, size_bytes, may_exist=True)
 
     def link_damaged(self, file: File, file_path: str, blob_id: BlobId) -> None:
-        """Durably gives a damaged file of this device the name of its blob.
+        """Gives a damaged file of this device the name of its blob.
+
+        The name is not synced, because the file keeps its other name and can be linked again.
 
         Raises:
             CorruptionError: The file's checksums are lost, so none of its blocks is usable.
@@ -171,7 +173,6 @@ class FileBlobs(DeviceBlobStore):
         path = self.path(blob_id)
         self._make_parents(posixpath.dirname(path))
         file.link(path)
-        self._disk.sync_directory(posixpath.dirname(path))
 
     def has_foreign_blobs(self) -> bool:
         """Returns whether this device has ever stored a blob whose ID refers to another device."""

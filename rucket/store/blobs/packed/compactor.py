@@ -11,7 +11,8 @@ pass then compacts each segment that has enough dead space, without relying on i
 5. Remove the segment.
 
 On a tight disk, the copies of each segment go into a new segment of exactly their size. Ordinary
-segments are small there, so their unused ends could take more space than compaction frees.
+segments are small there, so their unused ends could take more space than compaction frees. Once
+many of these copies have become so small that their headers matter, they are merged.
 
 A crash at any step is safe. Before the maps are written, the copies are dead space in a
 closed segment. Afterwards, the records of the old segment are dead space.
@@ -52,7 +53,7 @@ from rucket.store.blobs.read_ahead import ReadAheadFile
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator
+    from collections.abc import Callable, Generator, Iterator, Sequence
 
     from rucket.observe.metrics.device_metrics import DevicePackedMetrics
     from rucket.ports.clock import Clock
@@ -73,6 +74,8 @@ _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
 _SUMMARY_COST_BYTES: Final = 64 * 1024
 _TIGHT_DEAD_RATIO_MIN: Final = 0.05
+_MERGED_SEGMENT_COUNT: Final = 16
+_MERGED_SIZE_BYTES_MAX: Final = 8 * SEGMENT_HEADER_SIZE_BYTES
 _MAPS_PER_PASS: Final = 64
 _MAP_CHECK_INTERVAL_S: Final = 60 * 60.0
 _MTIME_STABLE_AFTER_MS: Final = 2000
@@ -271,6 +274,51 @@ class Compactor:
                 return
             yield from self._compact(segment_id, is_tight=initial.is_tight)
             has_copied |= live_bytes > 0 and segment_id not in self._scans
+        if initial.is_tight:
+            yield from self._merge_small_segments()
+
+    def _merge_small_segments(self) -> Iterator[int]:
+        """Merges copies, whose records already have maps. A new map would cost a header's space."""
+        small = [
+            segment_id
+            for segment_id, scan in self._scans.items()
+            if scan.size_bytes <= _MERGED_SIZE_BYTES_MAX
+            and not scan.is_skipped
+            and self._relocated_counts is not None
+            and self._relocated_counts[segment_id]
+        ]
+        for start in range(0, len(small) - _MERGED_SEGMENT_COUNT + 1, _MERGED_SEGMENT_COUNT):
+            group = small[start : start + _MERGED_SEGMENT_COUNT]
+            size_bytes = sum(self._scans[each].size_bytes for each in group)
+            if not self._measure_budget().allows(Purpose.FREEING, size_bytes):
+                return
+            yield from self._merge(group)
+
+    def _merge(self, segment_ids: Sequence[bytes]) -> Iterator[int]:
+        """Compacts several segments into one new segment."""
+        sizes_bytes: dict[bytes, dict[int, int]] = {}
+        for segment_id in segment_ids:
+            path = self._directory.segment_path(segment_id)
+            with contextlib.closing(self._disk.open(path)) as file:
+                contents = yield from self._scan_contents(file, segment_id, path)
+            sizes_bytes[segment_id] = {
+                each.location.offset_bytes: each.header.record_size_bytes for each in contents.live
+            }
+        all_sizes = [size for sizes in sizes_bytes.values() for size in sizes.values()]
+        if not all_sizes:
+            return
+        unused = self._blobs.writer.reserve_segment(all_sizes)
+        try:
+            for segment_id, sizes in sizes_bytes.items():
+                reserved = dict(zip(sizes, unused, strict=False))
+                del unused[: len(sizes)]
+                try:
+                    yield from self._compact(segment_id, is_tight=True, reserved=reserved)
+                finally:
+                    unused += reserved.values()  # These records were not copied.
+        finally:
+            for reservation in unused:
+                reservation.release()
 
     def _must_wait_for_space(self, initial: SpaceBudget, live_bytes: int) -> bool:
         """Returns whether a copy needs the reserve, although this pass has gained no space yet.
@@ -442,7 +490,15 @@ class Compactor:
                 record.location
             )
 
-    def _compact(self, segment_id: bytes, *, is_tight: bool) -> Iterator[int]:
+    def _compact(
+        self, segment_id: bytes, *, is_tight: bool, reserved: dict[int, Reservation] | None = None
+    ) -> Iterator[int]:
+        """Compacts a segment.
+
+        Args:
+            reserved: The space for each record's copy, by the record's offset. This method removes
+                and releases the entries that it uses.
+        """
         path = self._directory.segment_path(segment_id)
         try:
             file = self._disk.open(path, writable=True)
@@ -469,7 +525,10 @@ class Compactor:
                 return
             copies = _RecordCopier(self._blobs, file, path)
             try:
-                if is_tight and contents.live:
+                offsets = [each.location.offset_bytes for each in contents.live]
+                if reserved is not None and reserved.keys() >= set(offsets):
+                    copies.use([reserved.pop(each) for each in offsets])
+                elif is_tight and contents.live:
                     copies.reserve_own_segment(contents.live)
                 for record in contents.live:
                     yield copies.copy(record)
@@ -576,6 +635,10 @@ class _RecordCopier:
         self._path = path
         self._reservations: list[Reservation] = []
         self.copied: list[tuple[ReadableRecord, RecordLocation]] = []
+
+    def use(self, reservations: list[Reservation]) -> None:
+        """Takes over the space for the records, which must then be copied in this order."""
+        self._reservations = reservations
 
     def reserve_own_segment(self, records: list[ReadableRecord]) -> None:
         """Reserves a whole segment for the records, which must then be copied in this order."""

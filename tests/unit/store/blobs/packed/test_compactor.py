@@ -82,6 +82,23 @@ def test_an_almost_full_disk_reclaims_the_gaps_in_small_segments_once(tmp_path, 
     device.check()
 
 
+def test_an_almost_full_disk_merges_the_small_remains_of_segments(tmp_path):
+    device = PackedDevice(tmp_path / "packed", _AlmostFullDisk())
+    for _ in range(20):
+        device.delete(_fill(device, 2)[0])
+    device.compact(0.99)
+
+    device.compact(0.99)
+    copied_bytes = device.observer.copied_bytes
+    device.compact(0.99)
+
+    assert len(device.segment_paths()) == 1 + 4
+    assert device.observer.copied_bytes == copied_bytes
+    device.check()
+    device.restart()
+    device.check()
+
+
 def test_segments_of_nobody_with_nothing_alive_are_removed(device: PackedDevice) -> None:
     """Also those that a process left without ever writing into them."""
     for blob_id in _fill(device):

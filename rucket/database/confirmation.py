@@ -36,7 +36,8 @@ _FIRST_PAUSE_S: Final = 0.001
 _PAUSE_S_MAX: Final = 0.02
 
 
-def _covers(confirmed: Mark | None, mark: Mark) -> bool:
+def covers(confirmed: Mark | None, mark: Mark) -> bool:
+    """Returns whether `confirmed` is in the term of `mark`, and has reached its position."""
     return (
         confirmed is not None
         and (confirmed.cluster_id, confirmed.term_id) == (mark.cluster_id, mark.term_id)
@@ -90,7 +91,7 @@ class HeadConfirmer:
         if mark.term_id == self._leadership.begun_term_id and mark.term_id != own.term_id:
             return True  # This node appends nothing before it has adopted its own term.
         known = chain((own, self._committed), self._peers.marks.values())
-        return any(_covers(each, mark) for each in known)
+        return any(covers(each, mark) for each in known)
 
     async def _wait_for_writer(self, head: Head) -> None:
         """Waits briefly, because a commit is visible before its response reaches the writer."""
@@ -134,7 +135,7 @@ class PositionConfirmer:
             DatabaseUnavailableError: The head is not confirmed.
         """
         mark, waited_s, pause_s = head.mark, 0.0, _FIRST_PAUSE_S
-        while not _covers(local := self._read_mark(), mark):
+        while not covers(local := self._read_mark(), mark):
             if waited_s >= COPY_WAIT_S or (local is not None and local.term > mark.term):
                 committed = head._replace(mark=_commit_after(self._database, mark))
                 if contains(self._database, committed, mark):

@@ -40,18 +40,29 @@ class CommitFailure(_Struct, frozen=True):
 
 
 class Ping(_Struct, frozen=True, tag=1):
-    """A request for a `Pong`. `sent_s` is the sender's monotonic time."""
+    """A request for a `Pong`.
+
+    Attributes:
+        sent_s: The sender's monotonic time.
+        wanted: A mark that the receiver should adopt and record as soon as possible.
+    """
 
     sent_s: float
+    wanted: Mark | None = None
 
 
 class Pong(_Struct, frozen=True, tag=2):
-    """The newest mark that a node has seen, the node's time, and its last failed commit."""
+    """The newest mark that a node has seen, the node's time, and its last failed commit.
+
+    Attributes:
+        recorded: The mark on the node's disk. Earlier releases do not report this mark.
+    """
 
     sent_s: float
     mark: Mark
     wall_ms: int
     failure: CommitFailure | None = None
+    recorded: Mark | None = None
 
 
 class Forward(_Struct, frozen=True, tag=3):

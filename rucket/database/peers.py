@@ -37,6 +37,10 @@ class PeerHandler(Protocol):
         """Returns the newest mark that this node has seen."""
         ...
 
+    def recorded_mark(self, wanted: Mark | None) -> Mark:
+        """Returns the mark on this node's disk, and starts to record `wanted` if that is newer."""
+        ...
+
     def commit_failure(self) -> CommitFailure | None:
         """Returns this node's last failed commit, unless a later commit has succeeded."""
         ...
@@ -57,6 +61,7 @@ class Peers:
         nodes: The nodes of the cluster, including this node unless it was removed.
         connections: The connection to each reachable peer.
         marks: The last mark of each peer, which remains evidence while that peer is down.
+        recorded: The mark that each peer has last reported as durable.
         failures: The failed commit that each reachable peer has reported, if any.
     """
 
@@ -74,6 +79,9 @@ class Peers:
         self.nodes = {node: ClusterNode(node, "") for node in configured}
         self.connections: dict[str, Connection] = {}
         self.marks: dict[str, Mark] = {}
+        self.recorded: dict[str, Mark] = {}
+        self._pinged_s: dict[str, float] = {}
+        self._marks_requested_s = clock.monotonic_s()
         self.failures: dict[str, CommitFailure] = {}
         self._requested_marks: dict[str, Promise[None]] = {}
         self.cluster_clock = ClusterClock(name, clock)
@@ -88,8 +96,12 @@ class Peers:
 
     def is_majority(self, peers: Iterable[str]) -> bool:
         """Returns whether this node and `peers` are a majority of the nodes in service."""
-        present = {self._name, *peers} & self.nodes.keys()
-        return self._name in present and 2 * len(present) > len(present | self._in_service())
+        return self._name in self.nodes and self.are_majority({self._name, *peers})
+
+    def are_majority(self, names: Iterable[str]) -> bool:
+        """Returns whether the named nodes are a majority of the nodes in service."""
+        present = self.nodes.keys() & names
+        return 2 * len(present) > len(present | self._in_service())
 
     def unaware_of(self, term_id: bytes) -> list[str]:
         """Returns the peers that have not reported a mark in a term.
@@ -107,8 +119,21 @@ class Peers:
     def request_confirmations(self) -> None:
         """Counts every peer as unaware of the current term until that peer responds again."""
         self._term_ids.clear()
+        self.request_marks()
+
+    def request_marks(self) -> None:
+        """Pings all peers. `with_current_marks` then lists the peers that have responded."""
+        self._marks_requested_s = self._clock.monotonic_s()
+        self.ping_all()
+
+    def with_current_marks(self) -> list[str]:
+        """Returns the peers whose marks are no older than the last call to `request_marks`."""
+        return [name for name, at_s in self._pinged_s.items() if at_s >= self._marks_requested_s]
+
+    def ping_all(self, wanted: Mark | None = None) -> None:
+        """Pings all connected peers. See `Ping` for `wanted`."""
         for connection in list(self.connections.values()):
-            self._ping(connection)
+            self._ping(connection, wanted)
 
     def request_mark(self, name: str) -> Promise[None]:
         """Pings a connected peer. The promise is set when the peer next reports its mark."""
@@ -142,8 +167,7 @@ class Peers:
             for name in sorted(self.nodes.keys() - self._dialed):
                 self._dialed.add(name)
                 self._tasks.spawn_essential(self._keep_connected(name), f"link-{name}")
-            for connection in list(self.connections.values()):
-                self._ping(connection)
+            self.ping_all()
             self.cluster_clock.evaluate(self._in_service())
             await self._tasks.sleep(PING_INTERVAL_S)
 
@@ -152,8 +176,8 @@ class Peers:
         if self._listener is not None:
             self._listener.close()
 
-    def _ping(self, connection: Connection) -> None:
-        connection.send(encode_message(Ping(self._clock.monotonic_s())))
+    def _ping(self, connection: Connection, wanted: Mark | None = None) -> None:
+        connection.send(encode_message(Ping(self._clock.monotonic_s(), wanted)))
 
     async def _keep_connected(self, name: str) -> None:
         failure_count, logged = 0, ""
@@ -175,6 +199,8 @@ class Peers:
             await self._tasks.sleep(_RECONNECT_S)
         self._dialed.discard(name)
         self.marks.pop(name, None)
+        self.recorded.pop(name, None)
+        self._pinged_s.pop(name, None)
         self._term_ids.pop(name, None)
 
     async def _receive_responses(self, name: str, connection: Connection) -> None:
@@ -193,6 +219,8 @@ class Peers:
                 "the node uses another database. Check database.url on both nodes"
             )
         self.connections[name], self.marks[name] = connection, pong.mark
+        # An earlier release records its newest mark within a second.
+        self.recorded[name], self._pinged_s[name] = pong.recorded or pong.mark, pong.sent_s
         self._term_ids[name] = pong.mark.term_id
         self.cluster_clock.record_sample(name, pong.wall_ms, pong.sent_s)
         if pong.failure is None:
@@ -212,8 +240,13 @@ class Peers:
                     if isinstance(message, Forward):
                         self._handler.forwarded(origin, message)
                     elif isinstance(message, Ping):
-                        mark, wall_ms = self._handler.newest_mark(), self._clock.wall_ms()
-                        pong = Pong(message.sent_s, mark, wall_ms, self._handler.commit_failure())
+                        pong = Pong(
+                            message.sent_s,
+                            self._handler.newest_mark(),
+                            self._clock.wall_ms(),
+                            self._handler.commit_failure(),
+                            self._handler.recorded_mark(message.wanted),
+                        )
                         connection.send(encode_message(pong))
         except TimeoutError as error:
             raise ConnectionLostError(f"node {name} has stopped sending pings") from error

@@ -21,6 +21,7 @@ class _Pending(NamedTuple):
     proposal: Proposal
     submitted_s: float
     callbacks: list[CommitCallback]
+    is_guarded: bool
 
 
 class PendingProposals:
@@ -40,30 +41,41 @@ class PendingProposals:
             pending.callbacks.append(done)
         return pending is not None
 
-    def add(self, proposal: Proposal, now_s: float, done: CommitCallback) -> None:
-        """Queues a new proposal, or refuses it if the queue is full."""
+    def add(
+        self, proposal: Proposal, now_s: float, done: CommitCallback, *, is_guarded: bool = False
+    ) -> None:
+        """Queues a new proposal, or refuses it if the queue is full. See `take_unsent`."""
         count = len(self._pending)
         if count >= PENDING_ENTRY_COUNT_MAX or self._size_bytes > PENDING_SIZE_BYTES_MAX:
             done(OverloadedError(f"{count} commands are waiting for the metadata database"))
             return
-        self._pending[proposal.commit_id] = _Pending(proposal, now_s, [done])
+        self._pending[proposal.commit_id] = _Pending(proposal, now_s, [done], is_guarded)
         self._unsent[proposal.commit_id] = proposal
         self._size_bytes += len(proposal.payload)
 
-    def take_unsent(self, mark: Mark, connection: object) -> list[Forward]:
-        """Returns the messages to send. A new term or connection gets all proposals again."""
+    def take_unsent(
+        self, mark: Mark, connection: object, *, holds_guarded: bool = False
+    ) -> list[Forward]:
+        """Returns the messages to send. A new term or connection gets all proposals again.
+
+        Args:
+            holds_guarded: Whether the guarded proposals must stay in the queue.
+        """
         if self._route != (mark.term_id, connection):
             self._route = mark.term_id, connection
             self._unsent = {key: each.proposal for key, each in self._pending.items()}
         messages: list[Forward] = []
         size_bytes = BATCH_SIZE_BYTES_MAX
-        for proposal in self._unsent.values():
+        unsent, self._unsent = self._unsent, {}
+        for commit_id, proposal in unsent.items():
+            if holds_guarded and self._pending[commit_id].is_guarded:
+                self._unsent[commit_id] = proposal
+                continue
             if size_bytes >= BATCH_SIZE_BYTES_MAX:
                 messages.append(Forward(mark, []))
                 size_bytes = 0
             messages[-1].proposals.append(proposal)
             size_bytes += len(proposal.payload)
-        self._unsent = {}
         return messages
 
     def settle(self, mark: Mark, *received: Results) -> bool:

@@ -2,6 +2,7 @@
 
 A power failure can erase a commit from both the nodes' memory and a database with an asynchronous
 standby. Only the recorded mark then shows that the blobs of an acknowledged write are not orphans.
+If the disk is full, another node must record the mark instead (`rucket.database.witnesses`).
 """
 
 from __future__ import annotations
@@ -41,8 +42,17 @@ class MarkRecorder:
         """Returns the newest mark that this node has seen."""
         return max(self._recorded, self._copy.mark)
 
+    @property
+    def recorded(self) -> Mark:
+        """The newest mark that is durable on this node."""
+        return self._recorded
+
+    def record_soon(self) -> None:
+        """Records the newest mark without waiting for the next tick."""
+        self._due.set_result(None)
+
     def acknowledge(self, done: CommitCallback, result: Outcome | OperatingError) -> None:
-        """Delivers a result once the current mark is durable. Errors are delivered at once."""
+        """Delivers a result after the next call to `record`. Errors are delivered at once."""
         if isinstance(result, OperatingError):
             done(result)
         elif len(self._waiting) >= PENDING_ENTRY_COUNT_MAX:
@@ -68,13 +78,18 @@ class MarkRecorder:
             self._due.set_result(None)
 
     async def record(self) -> None:
-        """Makes the newest mark durable."""
+        """Makes the newest mark durable, unless the disk is full."""
         if self.newest_mark() != self._recorded:
             await self._ports.tasks.run_blocking(self._write)
 
     def _write(self) -> None:
-        # A full disk must not stop deletions. The local copy has the mark too.
+        # A full disk must not stop deletions or garbage collection.
         with self._lock, suppress(StorageFullError):
-            mark = self.newest_mark()
-            self._ports.save_mark(mark)
+            mark, reserve = self.newest_mark(), self._ports.reserve
+            try:
+                self._ports.save_mark(mark)
+            except StorageFullError:
+                if reserve is None or not reserve.release():
+                    raise
+                self._ports.save_mark(mark)
             self._recorded = mark

@@ -5,9 +5,9 @@ small tables includes it and the node has recorded the copy's mark. A read barri
 the changes to those tables.
 
 A node that was down cannot tell by itself that the database has lost newer commits. A node
-therefore compares the marks of a majority with the database before it starts to serve, and again
-before it deletes blobs. A single node may know of a lost commit, so orphans and lifecycle
-expirations wait for all nodes.
+therefore compares the marks of a majority with the database before it starts to serve, before it
+deletes blobs, and before it resumes the commands of clients (`rucket.database.witnesses`). A single
+node may know of a lost commit, so orphans and lifecycle expirations wait for all nodes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from rucket.cluster.log.proposals import PROPOSAL_TIMEOUT_S
-from rucket.database.confirmation import HeadConfirmer
+from rucket.database.confirmation import HeadConfirmer, covers
 from rucket.database.follower import Follower
 from rucket.database.health import CommitHealth
 from rucket.database.leadership import Leadership
@@ -29,6 +29,7 @@ from rucket.database.messages import Proposal, encode_message
 from rucket.database.peers import Peers
 from rucket.database.proposals import PendingProposals
 from rucket.database.recorder import MarkRecorder
+from rucket.database.witnesses import Witnesses, changes_client_state, may_protect_data
 from rucket.database.writer import Origin
 from rucket.model.errors import (
     CommitUnknownError,
@@ -110,6 +111,10 @@ class DatabaseStore:
         self._refresh_due: Promise[None] = ports.tasks.promise()
         self._send_due: Promise[None] = ports.tasks.promise()
         self._recorder = MarkRecorder(bound, self._copy, ports)
+        self._witnesses = Witnesses(self._copy, self._recorder, self._peers, ports)
+        # The term in which the marks of a majority were compared, unless an outage has followed.
+        self._compared_term_id: bytes | None = None
+        self._comparable_s = self._routed_s
         self._failure: OperatingError | None = None
         self._has_majority = self._is_confirmed = False
         self._logged_problem = ""
@@ -132,6 +137,7 @@ class DatabaseStore:
             self._check_rows(),
             self._recorder.run(),
             self._recorder.tick(),
+            self._witnesses.run(),
             self._leadership.run(self.read_barrier),
             self._leadership.keep_lease(),
         ]
@@ -160,18 +166,20 @@ class DatabaseStore:
             return
         if isinstance(command, AbandonBlobs):
             done = partial(self._confirm_orphans, done)
-        done = partial(self._recorder.acknowledge, done)
+        done = partial(self._witnesses.acknowledge, done, needs_majority=may_protect_data(command))
         if self._proposals.join(command.commit_id, done):
             return
-        reserve = self._ports.reserve
+        reserve, is_guarded = self._ports.reserve, changes_client_state(command)
         if problem := self._problem() or (job_deletes_data(command) and self._missing_witnesses()):
             done(self._refusal(problem))
+        elif is_guarded and self._comparable_s < self._clock.monotonic_s() - WRITERLESS_S_MAX:
+            done(self._refusal(_NO_MAJORITY))
         elif reserve is not None and not reserve.has_free_space and consumes_space(command):
             done(StorageFullError("the disk is almost full. Free up or add disk space"))
         else:
             position = self._copy.mark.position if first_sent_at is None else first_sent_at
             proposal = Proposal(command.commit_id, payload, position)
-            self._proposals.add(proposal, self._clock.monotonic_s(), done)
+            self._proposals.add(proposal, self._clock.monotonic_s(), done, is_guarded=is_guarded)
             self._send_due.set_result(None)
 
     def _confirm_orphans(self, done: CommitCallback, result: Outcome | OperatingError) -> None:
@@ -193,11 +201,15 @@ class DatabaseStore:
             await self._send_due
             self._send_due = self._tasks.promise()
             self._abandon_old_proposals()
+            mark = self._copy.mark
+            take_unsent = partial(
+                self._proposals.take_unsent, holds_guarded=self._compared_term_id != mark.term_id
+            )
             if self._leadership.is_writing:
-                for message in self._proposals.take_unsent(self._copy.mark, self._origin):
+                for message in take_unsent(mark, self._origin):
                     self.forwarded(self._origin, message)
             elif (connection := self._peers.connections.get(self._lease.writer)) is not None:
-                for message in self._proposals.take_unsent(self._copy.mark, connection):
+                for message in take_unsent(mark, connection):
                     connection.send(encode_message(message))
 
     def _abandon_old_proposals(self) -> None:
@@ -251,10 +263,11 @@ class DatabaseStore:
     async def _refresh(self) -> None:
         peers, requested_s = self._peers, self._clock.monotonic_s()
         marks, reachable, term = dict(peers.marks), list(peers.connections), self._copy.mark.term
+        current = peers.with_current_marks()
         try:
             head = await self._follower.refresh(marks)
         except (DatabaseUnavailableError, StorageFullError) as error:
-            self._failure, self._lease.head = error, None
+            self._failure, self._lease.head, self._compared_term_id = error, None, None
             return
         now_s = self._clock.monotonic_s()
         self._lease.observe(head, requested_s, now_s)
@@ -267,6 +280,13 @@ class DatabaseStore:
         if self._failure:  # A whole term may have begun and been lost during the outage.
             peers.request_confirmations()
             self._health.restart(now_s)
+        elif head.mark.term != term:
+            peers.request_marks()
+        elif self._compared_term_id != head.mark.term_id and peers.is_majority(current):
+            self._compared_term_id = head.mark.term_id
+            self._send_due.set_result(None)
+        if self._failure or self._has_majority or self._compared_term_id == head.mark.term_id:
+            self._comparable_s = now_s
         self._failure = None
         self._health.update(self._copy.mark.position, peers.failures.values(), now_s)
         self._proposals.settle(self._copy.mark)
@@ -330,6 +350,16 @@ class DatabaseStore:
     def newest_mark(self) -> Mark:
         """See `PeerHandler.newest_mark`."""
         return self._recorder.newest_mark()
+
+    def recorded_mark(self, wanted: Mark | None) -> Mark:
+        """See `PeerHandler.recorded_mark`."""
+        recorded = self._recorder.recorded
+        if wanted is not None and not covers(recorded, wanted):
+            if covers(self._copy.mark, wanted):
+                self._recorder.record_soon()
+            elif self._failure is None:
+                self._refresh_due.set_result(None)
+        return recorded
 
     # --- Status
     def commit_failure(self) -> CommitFailure | None:

@@ -369,13 +369,21 @@ def test_a_rule_whose_removal_was_lost_expires_nothing_without_the_witness(
         jobs = (job for each in nodes.values() for job in each or () if job["name"] == "lifecycle")
         return any(job["done_count"] or "is current: one" in str(job["holds"]) for job in jobs)
 
+    def remove_rule():
+        """The removal takes effect, although it cannot succeed without a majority."""
+        with pytest.raises(ClientError, match="ServiceUnavailable"):
+            cluster.client("one", attempts=1).delete_bucket_lifecycle(Bucket="kept")
+        return postgres.execute(position, user)[0]
+
+    position = "SELECT applied FROM rucket_head"
     with running(cluster) as s3:
         write(s3, "kept")
         s3.put_bucket_lifecycle_configuration(Bucket="kept", LifecycleConfiguration=rules)
         for server in others:
             server.stop()
         roll_back = back_up_tables(postgres, user)
-        wait_until(lambda: s3.delete_bucket_lifecycle(Bucket="kept"), retry_on=(ClientError,))
+        (before,) = postgres.execute(position, user)
+        wait_until(lambda: remove_rule() > before, "the only running node removes the rule")
     roll_back()
     for server in cluster.servers.values():
         server.config["storage"]["lifecycle"] = {"day_s": 0.1, "interval_s": 0.5}

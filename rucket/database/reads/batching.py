@@ -17,7 +17,7 @@ from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH, decode_
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.ports.database import RowSource, StoredRow
+    from rucket.ports.database import Mark, RowSource, StoredRow
     from rucket.ports.index import Row
     from rucket.ports.tasks import Promise, Tasks
 
@@ -37,11 +37,13 @@ class Fetched(NamedTuple):
         epoch: The authorization epoch of the snapshot.
         rows: The rows by stored key. A value of None means that the row does not exist. Nothing is
             known about a key without an entry.
+        mark: The point in the database's history that the snapshot shows.
     """
 
     epoch: int
     rows: dict[bytes, StoredRow | None]
     scans: dict[KeyRange, list[Row]]
+    mark: Mark | None = None
 
 
 class _Lookup(NamedTuple):
@@ -115,12 +117,13 @@ class LookupBatcher:
         scans = {}
         if ranges:
             ranges += [KeyRange(key, key + b"\0", 1) for key in keys]
-            _, results = self._database.scan(ranges, with_attachments=True)
+            head, results = self._database.scan(ranges, with_attachments=True)
             for scanned, found in zip(ranges, results, strict=True):
                 scans[scanned] = [(key[1:], value) for key, value, _ in found]
                 rows.update((key, (value, attachment)) for key, value, attachment in found)
         else:
-            rows.update(self._database.fetch(keys)[1])
+            head, existing = self._database.fetch(keys)
+            rows.update(existing)
         epoch_row = rows[_EPOCH_KEY]
         epoch, _ = decode_epoch_row(None if epoch_row is None else epoch_row[0])
-        return Fetched(epoch, rows, scans)
+        return Fetched(epoch, rows, scans, head.mark)

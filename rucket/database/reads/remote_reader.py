@@ -24,7 +24,7 @@ from rucket.state.rows import APPLIED
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-    from rucket.ports.database import DatabaseReader, Head, RowSource, StoredRow
+    from rucket.ports.database import DatabaseReader, Head, Mark, RowSource, StoredRow
     from rucket.ports.index import FullRow, Row
 
 P = ParamSpec("P")
@@ -100,6 +100,11 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
         self._scans = ScannedRanges()
         self._rehearsed_count = 0
         self._last_scans: dict[Table, list[Row]] = {}
+
+    @property
+    def mark(self) -> Mark | None:
+        """The point in the database's history that the snapshot shows, after its first read."""
+        return None if self._head is None else self._head.mark
 
     @property
     def position(self) -> int:

@@ -5,8 +5,9 @@ fetched, and the lookup starts again. Each round fetches all rows of the lookup 
 authorization epoch with one statement, so a result never mixes two states. A lookup that needs too
 many rounds runs like a query: in a worker thread, with its own transaction.
 
-Later reads of the local copy do not go back in time. After a lookup, the local copy has reached the
-lookup's epoch. After a query, the local copy has reached the query's log position.
+A result is returned only once the local copy has reached the state that the result came from. The
+node adopts only confirmed states (`rucket.database.confirmation`), so a synchronous failover cannot
+undo what a client has read. Later reads of the local copy do not go back in time either.
 """
 
 from __future__ import annotations
@@ -14,23 +15,25 @@ from __future__ import annotations
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, ParamSpec, TypeVar, TypeVarTuple
 
 from typing_extensions import override
 
+from rucket.database.confirmation import covers
+from rucket.database.local_copy import local_mark
 from rucket.database.reads.batching import ROWS_PER_BATCH, LookupBatcher, row_count
 from rucket.database.reads.partial_snapshots import FetchedSnapshot, LocalSnapshot, RowsNeededError
 from rucket.database.reads.remote_reader import RemoteIndexReader
+from rucket.model.errors import S3Error
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.index import IndexReader
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
     from rucket.database.reads.batching import Fetched, Need
-    from rucket.ports.database import DatabaseReader
+    from rucket.ports.database import DatabaseReader, Mark
     from rucket.ports.index import ReadSnapshot, Snapshot
     from rucket.ports.tasks import Tasks
 
@@ -43,6 +46,12 @@ ROUNDS_MAX: Final = 6
 
 class _EpochMismatchError(Exception):
     """The local copy and the fetched rows belong to different authorization epochs."""
+
+
+class _Rejection(NamedTuple):
+    """An error such as NoSuchKey, which reveals a state just as a result does."""
+
+    error: S3Error
 
 
 class SplitIndexReader(IndexReader):
@@ -64,7 +73,8 @@ class SplitIndexReader(IndexReader):
         read_barrier: Callable[[], Awaitable[object]],
         lookup_tasks: Tasks | None = None,
     ) -> None:
-        self._local = local
+        self._local, self._database = local, database
+        self._confirmed: Mark | None = None
         self._remote = RemoteIndexReader(database)
         self._batcher = LookupBatcher(database, lookup_tasks or tasks)
         self._tasks = tasks
@@ -112,6 +122,7 @@ class SplitIndexReader(IndexReader):
             fetched = await self._batcher.fetch(needs)
             if not fetched.epoch:  # The cluster version does not track the epoch yet.
                 break
+            await self._confirm(fetched.mark)
             try:
                 return self._local.read(partial(self._run_on_fetched, call, fetched))
             except RowsNeededError as error:
@@ -132,25 +143,58 @@ class SplitIndexReader(IndexReader):
     async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
         call = partial(work, *arguments, **keywords)
         failure_count = self._failure_count
-        result, position = await self._tasks.run_blocking(
+        result, mark = await self._tasks.run_blocking(
             lambda: self._run_in_transaction(call, failure_count)
         )
-        if self._local.read(applied_position)[0] < position:
-            await self._read_barrier()
+        await self._confirm(mark)
+        if isinstance(result, _Rejection):
+            try:
+                raise result.error
+            finally:
+                del result  # The traceback refers to this frame, which would form a cycle.
         return result
+
+    async def _confirm(self, mark: Mark | None) -> None:
+        """Waits until the local copy includes a state that was read from the database.
+
+        Raises:
+            DatabaseUnavailableError: The state is not confirmed, or a failover has dropped it.
+        """
+        if mark is None or self._is_confirmed(mark):
+            return
+        await self._read_barrier()
+        if self._is_confirmed(mark):
+            return
+        if self._confirmed is not None and self._confirmed.term > mark.term:
+            _, end = await self._tasks.run_blocking(self._database.end_of_term, mark.term)
+            if covers(end, mark):
+                return
+        raise DatabaseUnavailableError(
+            f"the metadata database has dropped the unconfirmed log record {mark.position}"
+        )
+
+    def _is_confirmed(self, mark: Mark) -> bool:
+        if not covers(self._confirmed, mark):
+            self._confirmed = self._local.read(local_mark)
+        return covers(self._confirmed, mark)
 
     def _run_on_fetched(self, call: Callable[[], T], fetched: Fetched, local: Snapshot) -> T:
         if authorization_epoch(local) != fetched.epoch:
             raise _EpochMismatchError
         return self._run_pinned(call, FetchedSnapshot(local, fetched))
 
-    def _run_in_transaction(self, call: Callable[[], T], failure_count: int) -> tuple[T, int]:
+    def _run_in_transaction(
+        self, call: Callable[[], T], failure_count: int
+    ) -> tuple[T | _Rejection, Mark | None]:
         # Queued queries fail together, so that no request waits for several timeouts.
         if failure_count != self._failure_count:
             raise DatabaseUnavailableError(self._failure)
         try:
             with self._remote.snapshot() as snapshot:
-                return self._run_pinned(call, snapshot), snapshot.position
+                try:
+                    return self._run_pinned(call, snapshot), snapshot.mark
+                except S3Error as error:
+                    return _Rejection(error), snapshot.mark
         except DatabaseUnavailableError as error:
             self._failure = str(error)
             self._failure_count += 1

@@ -38,7 +38,7 @@ from rucket.state.versions.tombstones import put_tombstone
 from tests.benchmarks.database.meter import Cost, MeteredDatabase, MeteredNode
 from tests.benchmarks.growth import cases, cluster_cases
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, Server, key_of, running_server
-from tests.unit.database.reads.index_database import IndexDatabase
+from tests.unit.database.reads.index_database import IndexCopy, IndexDatabase
 from tests.unit.fakes import FakeIndex
 from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 from tests.unit.state.applied_log import metadata
@@ -97,8 +97,7 @@ class _RegionIndex(FakeIndex):
     def __init__(self, meter, tasks):
         super().__init__()
         self._meter, self._source = meter, MeteredDatabase(IndexDatabase(self, len), meter)
-        local = SimpleNamespace(read=lambda find: find(self))
-        self.look_up = SplitIndexReader(local, self._source, tasks, None).look_up
+        self.look_up = SplitIndexReader(IndexCopy(self), self._source, tasks, None).look_up
 
     def is_remote(self):
         return True

@@ -1,6 +1,7 @@
 """Directed scenarios for the fence, for uncertain commits and for a database that loses commits."""
 
 from contextlib import contextmanager
+from dataclasses import replace
 
 from rucket.database.batches import encode_batch
 from rucket.database.health import FAILING_S_MAX
@@ -8,6 +9,7 @@ from rucket.database.peers import PING_INTERVAL_S, SILENCE_S_MAX
 from rucket.database.preparation import Preparer
 from rucket.database.store import DatabaseStore
 from rucket.database.writer import Writer
+from rucket.model.errors import StorageFullError
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.log import LogEntry
 from tests.simulation.cluster import scenarios
@@ -15,6 +17,7 @@ from tests.simulation.cluster.faults import block
 from tests.simulation.cluster.limits import ORPHAN_INTERVAL_S
 from tests.simulation.cluster.plan import Plan
 from tests.simulation.consensus.cluster import replaced
+from tests.simulation.s3_client import BUCKET
 from tests.simulation.workload import KEYS
 
 
@@ -149,9 +152,7 @@ async def last_commit(cluster):
     """All nodes lose power right after an acknowledgment, and the database loses that commit."""
     backup = cluster.server.data.backup()
     assert await cluster.new_loader().write(KEYS[0])
-    for node in cluster.nodes.values():
-        node.halt()
-        node.cut_power()
+    _cut_all_power(cluster)
     with _restored(cluster, backup):
         for node in cluster.nodes.values():
             node.resume()
@@ -246,6 +247,97 @@ async def unseen_term(cluster):
     cluster.avoided.clear()
 
 
+async def _protect(cluster, node):
+    """Changes a bucket's access settings through a node, and returns whether that succeeded."""
+    body = (
+        b"<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy>"
+        b"</PublicAccessBlockConfiguration>"
+    )
+    client = cluster.new_s3_client(node=node)
+    _, response = await client.send("PUT", f"/{BUCKET}", "publicAccessBlock=", body=body)
+    assert response.status in (200, 503)
+    return response.status == 200
+
+
+def _cut_all_power(cluster):
+    for node in cluster.nodes.values():
+        node.halt()
+        node.cut_power()
+
+
+async def lost_protection(cluster):
+    """A protection is lost right after its acknowledgment, and its node does not return."""
+    witness, backup = cluster.leader, cluster.server.data.backup()
+    others = [node for node in cluster.nodes.values() if node is not witness]
+    assert await _protect(cluster, witness)
+    _cut_all_power(cluster)
+    with _restored(cluster, backup):
+        for node in others:
+            node.resume()
+        await cluster.sleep(2 * SILENCE_S_MAX)
+        assert all(node.has_detected_rollback for node in others)
+        for node in others:
+            await node.forget_history()
+
+
+async def unwitnessed_protection(cluster):
+    """A protection does not succeed while only one node can record it."""
+    witness = cluster.leader
+    cluster.server.cut_off |= cluster.nodes.keys() - {witness.name}
+    assert not await _protect(cluster, witness)
+    cluster.server.cut_off.clear()
+    await cluster.until(cluster.has_all_voters, "service")
+    assert await _protect(cluster, witness)
+
+
+async def unaware_minority(cluster):
+    """A node keeps running while the majority acknowledges a protection that is then lost."""
+    unaware = next(node for node in cluster.nodes.values() if node is not cluster.leader)
+    others = [node for node in cluster.nodes.values() if node is not unaware]
+    for node in others:
+        block(cluster, unaware.name, node.name)
+        block(cluster, node.name, unaware.name)
+    cluster.server.cut_off.add(unaware.name)
+    backup = cluster.server.data.backup()
+    assert await _protect(cluster, cluster.leader)
+    for node in others:
+        node.halt()
+    with _restored(cluster, backup):
+        cluster.server.cut_off.clear()
+        await cluster.until(unaware.log.is_ready, "new term")
+        await cluster.sleep(2 * SILENCE_S_MAX)
+        assert not await cluster.new_loader(unaware).delete(KEYS[0])
+        cluster.blocked.clear()
+        for node in others:
+            node.resume()
+        await _until_all_have_stopped(cluster)
+        await unaware.forget_history()
+
+
+def _fail_for_lack_of_space(_):
+    raise StorageFullError("the disk is full")
+
+
+async def unrecorded_deletion(cluster):
+    """A node with a full disk acknowledges a deletion, and the database then loses that commit."""
+    node, recorders = cluster.leader, [node.log._recorder for node in cluster.nodes.values()]
+    ports = [recorder._ports for recorder in recorders]
+    for recorder in recorders:
+        recorder._ports = replace(recorder._ports, save_mark=_fail_for_lack_of_space)
+    assert not await cluster.new_loader(node).delete(KEYS[0])
+    for recorder, working in zip(recorders, ports, strict=True):
+        if recorder is not node.log._recorder:
+            recorder._ports = working
+    await cluster.sleep(2 * PING_INTERVAL_S)
+    backup = cluster.server.data.backup()
+    assert await cluster.new_loader(node).delete(KEYS[1])
+    _cut_all_power(cluster)
+    with _restored(cluster, backup):
+        for each in cluster.nodes.values():
+            each.resume()
+        await _until_all_have_stopped(cluster)
+
+
 _STEPS = (
     frozen_writer,
     uncertain_commits,
@@ -259,6 +351,10 @@ _STEPS = (
     absent_witness,
     reported_commits,
     unseen_term,
+    lost_protection,
+    unwitnessed_protection,
+    unaware_minority,
+    unrecorded_deletion,
 )
 SCENARIOS = {
     **{it.__name__.replace("_", "-"): scenarios.Scenario(Plan(3), it) for it in _STEPS},

@@ -10,7 +10,7 @@ from rucket.ports.index import SMALL_TABLES, Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.rows import APPLIED, applied_position
-from tests.unit.database.reads.index_database import IndexDatabase
+from tests.unit.database.reads.index_database import IndexCopy, IndexDatabase
 from tests.unit.fakes import FakeIndex
 
 
@@ -22,7 +22,7 @@ class SplitNode:
         self.statement_count, self.damaged = 0, set()
         self.after_statement = lambda: None
         database = IndexDatabase(self.remote, self._on_statement)
-        self.index = SplitIndexReader(self.local, database, tasks, self.read_barrier)
+        self.index = SplitIndexReader(IndexCopy(self.local), database, tasks, self.read_barrier)
 
     def write(self, table, key, value):
         position = (applied_position(self.remote)[0] + 1).to_bytes(8) * 2

@@ -3,6 +3,7 @@
 from contextlib import contextmanager
 from copy import deepcopy
 
+from rucket.database.local_copy import local_mark
 from rucket.ports.database import Head, Mark, Status
 from rucket.ports.index import KeyGrouping, Table
 from rucket.state.rows import applied_position
@@ -40,9 +41,23 @@ class IndexDatabase:
         return self._index.get_with_attachment(Table(key[0]), key[1:])
 
     def _respond(self, keys, result):
-        head = Head(Mark(b"", 1, b"", applied_position(self._index)[0]), Status.ACTIVE, b"")
+        head = Head(_mark_of(self._index), Status.ACTIVE, b"")
         self._on_statement(keys)
         return head, result
+
+
+class IndexCopy:
+    """Serves the rows of a `FakeIndex` as the local copy of an `IndexDatabase`."""
+
+    def __init__(self, index):
+        self._index, self.snapshot = index, index.snapshot
+
+    def read(self, find):
+        return _mark_of(self._index) if find is local_mark else find(self._index)
+
+
+def _mark_of(index):
+    return Mark(b"", 1, b"", applied_position(index)[0])
 
 
 def _bounds(keys):

@@ -10,6 +10,10 @@
 Nothing is deleted, because the old segments are kept in ``wal-replaced``. No log exists between the
 two renames. The server refuses to start in that state (`rucket.datadir.data_directory`), and
 running the command again completes the repair.
+
+On a single server, commands without an effect take the place of the lost records. Later records
+then reuse no sequence number or timestamp that an event receiver or another region has seen. A
+cluster node receives the original records again instead.
 """
 
 from __future__ import annotations
@@ -18,10 +22,16 @@ import posixpath
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.datadir.data_directory import DataDirectory
 from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError, UnknownFormatError
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.ports.log import LogEntry
+from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
+from rucket.state.commands import RaiseClusterVersion, encode_command
 from rucket.state.rows import applied_position
+from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import check_log
@@ -30,6 +40,7 @@ from rucket.store.wal.repair import (
     SalvagePlan,
     find_frames,
     first_header,
+    highest_readable_position,
     plan_salvage,
     reread_frames,
     write_log,
@@ -40,10 +51,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.ports.disk import Disk
-    from rucket.ports.log import LogEntry
     from rucket.ports.random import Random
 
 _COMPLETE = "COMPLETE"
+_PLACEHOLDERS_PER_FRAME = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +88,7 @@ class LogRepairer:
 
     def plan(self) -> LogRepair:
         """Finds the corruption and plans the repair without changing anything."""
-        applied, index_problem = self._applied()
+        applied, _, index_problem = self._applied_position()
         if self._is_interrupted():
             return LogRepair(
                 [("wal", "a repair was interrupted before the new log was in place")],
@@ -137,6 +148,7 @@ class LogRepairer:
         def batches() -> Iterator[tuple[LogEntry, ...]]:
             for frame in reread_frames(self._disk, log, salvage.kept):
                 yield frame.entries
+            yield from self._placeholders(salvage.last_sequence_number)
 
         write_log(
             self._disk,
@@ -149,6 +161,23 @@ class LogRepairer:
         self._disk.create(marker).close()
         self._disk.sync_directory(repaired)
         self._disk.sync_directory(self._data_dir)
+
+    def _placeholders(self, kept: int) -> Iterator[tuple[LogEntry, ...]]:
+        """Yields batches that continue the log from record `kept` to its former end."""
+        disk, directory = self._disk, self._directory
+        # A newer checkpoint contains lost records. The server must keep refusing to start, until
+        # `accept-index` continues after that checkpoint and skips the old sequence numbers.
+        if is_cluster_node(directory, disk) or any(
+            each.position > kept for each in list_checkpoints(disk, directory.checkpoints)
+        ):
+            return
+        last, hlc = highest_readable_position(disk, directory.log)
+        hlc = max(hlc, self._applied_position()[1])
+        commit_id = self._random.token_bytes(ID_SIZE_BYTES)
+        payload = encode_command(RaiseClusterVersion(commit_id, OLDEST_CLUSTER_VERSION))
+        for first in range(kept + 1, last + 1, _PLACEHOLDERS_PER_FRAME):
+            numbers = range(first, min(first + _PLACEHOLDERS_PER_FRAME, last + 1))
+            yield tuple(LogEntry(number, hlc + number - kept, payload) for number in numbers)
 
     def _is_interrupted(self) -> bool:
         names = self._disk.list_directory(self._data_dir, layout.DATA_DIRECTORY)
@@ -175,15 +204,16 @@ class LogRepairer:
         )
         return max(map(int, names), default=0)
 
-    def _applied(self) -> tuple[int | None, str]:
+    def _applied_position(self) -> tuple[int | None, int, str]:
+        """Returns the index's last record and its timestamp, or why the index is unreadable."""
         try:
             index = SqliteIndexReader(self._directory.index, is_read_only=True)
         except (CorruptionError, DataDirectoryError, UnknownFormatError) as error:
-            return None, str(error)
+            return None, 0, str(error)
         try:
             with index.snapshot() as snapshot:
-                return applied_position(snapshot)[0], ""
+                return *applied_position(snapshot), ""
         except CorruptionError as error:
-            return None, str(error)
+            return None, 0, str(error)
         finally:
             index.close()

@@ -8,13 +8,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError
 from rucket.recovery.log_repair import LogRepairer
 from rucket.recovery.verify import verify_data_directory
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.store.wal.reader import read_segments
+from rucket.state.rows import applied_position
+from rucket.store.wal.reader import read_entries, read_segments
 from tests.storage.bitrot.image import Image, make_image, opened, rows_of
 
 if TYPE_CHECKING:
@@ -139,6 +141,33 @@ def test_what_the_index_lacks_behind_the_damage_is_given_up_and_named(
     assert rows
     assert rows != image.rows
     assert _repairer(data_dir).plan().salvage is None
+
+
+@pytest.mark.parametrize("is_cluster_node", [False, True])
+def test_only_a_cluster_node_reuses_the_positions_of_lost_records(data_dir, is_cluster_node):
+    newest = list(read_entries(OsDisk(), str(data_dir / "wal"), 70))[-1][-1]
+    offsets = _frame_offsets(data_dir)
+    _damage(_newest(data_dir), offsets[-3] + 60)
+    shutil.rmtree(data_dir / "index")
+    (data_dir / "index").mkdir()
+    if is_cluster_node:
+        record_lost_data(OsDisk(), str(data_dir / "consensus"))
+
+    async def position():
+        async with opened(data_dir) as (_, index):
+            return index.read(applied_position)
+
+    repairer = _repairer(data_dir)
+    repair = repairer.plan()
+    repairer.execute(repair)
+
+    number, hlc = asyncio.run(position())
+    if is_cluster_node:
+        assert number == repair.salvage.last_sequence_number < newest.sequence_number
+    else:
+        assert number == newest.sequence_number
+        assert hlc >= newest.hlc
+        assert verify_data_directory(data_dir, None).problems == []
 
 
 @pytest.mark.parametrize("gone", ["its segments", "its directory"])

@@ -25,6 +25,7 @@ from rucket.datadir.access import prepare_data_directory
 from rucket.datadir.damaged_metadata import set_damage_aside
 from rucket.datadir.data_directory import LOCK_NAME
 from rucket.datadir.ownership import mark_takeover
+from rucket.datadir.remembered_mounts import remember_mounts
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.copy_on_write import disable_copy_on_write
 from rucket.disk.os_disk import OsDisk
@@ -75,6 +76,8 @@ def run_server(
         write_members(settings)
         if not settings.is_one_machine:  # The nodes of one machine share its supervisor's clock.
             start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
+            node_id = settings.storage.directory.read_identity().node_id
+            remember_mounts([settings.storage.data_dir], node_id)
 
         def announce() -> None:
             _log.info(

@@ -30,6 +30,7 @@ from rucket.datadir.cluster_membership import check_standalone
 from rucket.datadir.data_directory import LOCK_NAME
 from rucket.datadir.machine_disks import refuse_machine_disk
 from rucket.datadir.ownership import check_ownership
+from rucket.datadir.remembered_mounts import refuse_forgotten_mounts
 from rucket.devices.node_devices import check_node_devices
 from rucket.disk.file_system_probe import check_file_system
 from rucket.disk.os_disk import OsDisk
@@ -80,6 +81,10 @@ def check_data(settings: Settings) -> None:
         settings.storage.data_dir, [str(each.path) for each in settings.storage.devices]
     )
     check_node_devices(settings.storage, member_of(settings))
+    if not settings.is_one_machine:  # A machine's supervisor follows its disks.
+        identity = settings.storage.directory.check()
+        node_id = "" if identity is None else identity.node_id
+        refuse_forgotten_mounts([settings.storage.data_dir], node_id)
     check_metadata_mode(settings)
     if not settings.cluster.is_enabled:
         check_standalone(settings.storage.directory, OsDisk())

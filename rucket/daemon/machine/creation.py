@@ -15,6 +15,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.machine_disks import format_paths
 from rucket.datadir.machine_records import KnownDisk, Store
+from rucket.datadir.remembered_mounts import refuse_forgotten_mounts
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import is_container_layer
 from rucket.model.errors import DataDirectoryError
@@ -70,6 +71,8 @@ def plan_store(
             )
     if is_converted:
         _check_space(settings, server, states, preview)
+    else:
+        refuse_forgotten_mounts(paths)
     sealing_key = b""
     if is_converted and settings.auth.sealing_key is None:
         with suppress(FileNotFoundError):

@@ -466,16 +466,17 @@ def _drive_arguments(
                 f"instead, remove {name}."
             )
         return value.split()
+    if other := other_store(old, new):
+        raise ConfigurationError(
+            f"{old[0]} holds a store, and {name} names {other}, which holds another store. Nothing "
+            f"was changed. To open the store in {old[0]}, remove {name}. To open the store in "
+            f"{other}, give the command the same drives as {name}, or move {old[0]} aside"
+        )
     warnings.append(
         f"{name} is ignored, because {old[0]} holds a store that was created without it. MinIO "
         f"would use the drives in {name}. Remove the variable to keep this store. To use those "
         "drives instead, copy the objects to a new deployment."
     )
-    if other := other_store(old, new):
-        warnings.append(
-            f"{other} also holds a store, which this server does not open. To open that store "
-            f"instead, move {old[0]} aside and keep {name}."
-        )
     return earlier
 
 

@@ -9,6 +9,7 @@ from rucket.config.sources import load_settings
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.model.encoding.bind_address import BindAddress
+from rucket.model.errors import ConfigurationError
 
 _ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "a-long-password"}
 
@@ -71,11 +72,14 @@ def test_a_store_of_minios_order_ignores_the_further_drives_of_the_command():
     assert not _translated("one", "two", MINIO_VOLUMES="one").settings.storage.devices
 
 
-def test_a_store_that_an_earlier_store_hides_is_named_and_opens_as_advised(tmp_path):
+def test_two_stores_are_refused_and_each_opens_as_advised(tmp_path):
     for name in ("volume", "command"):
         _create_store(_translated(name).settings.storage)
 
-    assert "volume also holds" in _translated("command", MINIO_VOLUMES="volume").warnings[1]
+    with pytest.raises(ConfigurationError, match="volume, which holds another store"):
+        _translated("command", MINIO_VOLUMES="volume")
+    assert _translated("command").settings.storage.data_dir.name == "command"
+    assert _translated("volume", MINIO_VOLUMES="volume").settings.storage.data_dir.name == "volume"
     (tmp_path / "command").rename(tmp_path / "aside")
     assert _translated("command", MINIO_VOLUMES="volume").settings.storage.data_dir.name == "volume"
 
@@ -86,7 +90,8 @@ def test_a_stray_store_does_not_hide_the_drives_of_a_cluster_node(tmp_path):
     _create_store(_translated("stray").settings.storage)
     registry = MemberRegistry(storage.directory.disk, storage.directory.members)
     registry.write({"127-0-0-1": BindAddress("127.0.0.1", 19000)})
-    assert not _translated("stray", MINIO_VOLUMES=urls).settings.cluster.is_enabled
+    with pytest.raises(ConfigurationError, match="holds another store"):
+        _translated("stray", MINIO_VOLUMES=urls)
 
     registry.write_own_name("127-0-0-1")  # Earlier releases did not write this file.
 

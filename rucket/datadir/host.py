@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.guarded_disk import GuardedDisk
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import disk_keys, separate_disk_keys
 from rucket.runtime.activity import ACTIVITY
@@ -36,6 +37,7 @@ class Host:
         create_index: creates an empty index at a path.
         disk_keys: returns a key for each path, which is equal for paths that share a disk.
         awake_s: returns the time since the server was last idle.
+        open_guarded_disk: see `GuardedDisk`. None if no disk can be swapped.
     """
 
     open_disk: Callable[[], Disk]
@@ -46,6 +48,7 @@ class Host:
     create_index: Callable[[str], Index]
     disk_keys: Callable[[Iterable[str]], dict[str, str]] = separate_disk_keys
     awake_s: Callable[[], float] = ACTIVITY.awake_s
+    open_guarded_disk: Callable[[Callable[[], None]], Disk] | None = None
 
     def directory(self, data_dir: Path) -> DataDirectory:
         """Returns the data directory at a path on this host's disk."""
@@ -60,4 +63,5 @@ SYSTEM_HOST: Final = Host(
     lambda path: closing(SqliteIndexReader(path)),
     lambda path: SqliteIndex(path, OsDisk()),
     disk_keys,
+    open_guarded_disk=GuardedDisk,
 )

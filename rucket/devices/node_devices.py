@@ -19,6 +19,7 @@ from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.disk_adoption import remove_confirmation
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
+from rucket.devices.identity_check import IdentityCheck
 from rucket.devices.previous_node import ClusterMember, PreviousNode, find_previous_node
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
@@ -242,13 +243,14 @@ def open_device(
     device_count: int = 1,
     lists_from_summaries: bool = False,
     has_identity: bool = False,
+    disk: Disk | None = None,
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O.
 
     In a cluster, `is_placed_locally` is used to choose IDs that place new blobs on this node (see
     `generate_token`). The caches of relocation maps and open files are divided by `device_count`.
     """
-    disk, random = host.open_disk(), host.random
+    disk, random = disk or host.open_disk(), host.random
     settings = packed or PackedSettings()
     segments = PackedBlobs(
         WriterPorts(disk, random, host.threads, is_placed_locally),
@@ -524,6 +526,9 @@ def open_node_devices(
         deferred_sync = (
             None if unsynced is None else _build_deferred_sync(sync, flags, known, unsynced, host)
         )
+        guarded = None
+        if host.open_guarded_disk is not None and known.device_id:
+            guarded = host.open_guarded_disk(IdentityCheck(directory, known, flags))
         blobs = by_number[known.number] = open_device(
             known.number,
             known.path,
@@ -534,6 +539,7 @@ def open_node_devices(
             device_count=device_count,
             lists_from_summaries=uses_summaries and known.accepts_blobs,
             has_identity=bool(known.device_id),
+            disk=guarded,
         )
         is_default = known.path == directory.devices.default_device
         root = directory.root if is_default else known.path
@@ -611,7 +617,7 @@ def open_node_devices(
         explain_missing=explain_missing,
     )
     quarantines = {
-        number: FileQuarantine(disk, by_number[number], path)
+        number: FileQuarantine(by_number[number].packed.disk, by_number[number], path)
         for number, path in directories.items()
     }
     quarantine = NodeQuarantine(node_blobs.holder_of, quarantines)

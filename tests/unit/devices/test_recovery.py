@@ -195,3 +195,27 @@ def test_admin_requests_tolerate_a_process_that_is_registering_a_new_disk(node, 
     monkeypatch.setattr(device_preparation, "write_registry", write_during_requests)
 
     assert (node.check(), states) == ("ok", ["lost"])
+
+
+@pytest.mark.parametrize("change", ["packed blob", "file", "deletion"])
+def test_a_swapped_disk_is_not_changed_before_the_next_check(node, tmp_path, change):
+    other = Node(tmp_path / "other")
+    with closing(other.devices):
+        theirs = other.store(bytes(2 * 1024 * 1024))
+    node.unmount()
+    other.path.replace(node.path)
+    before = {each: each.stat().st_mtime_ns for each in node.path.rglob("*")}
+    changes = {
+        "packed blob": lambda: node.store(b"small"),
+        "file": lambda: node.store(bytes(2 * 1024 * 1024)),
+        "deletion": lambda: node.devices.by_number[1].delete(theirs),
+    }
+
+    with pytest.raises(DeviceUnavailableError):
+        changes[change]()
+
+    assert {each: each.stat().st_mtime_ns for each in node.path.rglob("*")} == before
+    assert DeviceWatch(str(node.storage.data_dir)).check(1).state == "lost"
+    node.mount_previous()
+    assert node.check() == "ok"
+    assert node.read_after_restart(node.store(b"later")) == b"later"

@@ -1,0 +1,64 @@
+"""Notices at once that the disk of another device has been mounted at a device's path."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    DeviceUnavailableError,
+    UnknownFormatError,
+)
+from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.device_records import DEVICE_IDENTITY, IDENTITY_NAME
+from rucket.store.small_documents import read_small_file
+
+if TYPE_CHECKING:
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.store.blobs.device_flags import DeviceFlags
+    from rucket.store.blobs.device_records import KnownDevice
+
+
+class IdentityCheck:
+    """Compares the identity file at a device's path with the registry. Calls block."""
+
+    def __init__(self, directory: DataDirectory, device: KnownDevice, flags: DeviceFlags) -> None:
+        self._directory = directory
+        self._device = device
+        self._flags = flags
+        self._file = posixpath.join(device.path, IDENTITY_NAME)
+        self._accepted = b""
+
+    def __call__(self) -> None:
+        """Flags the device as lost if its path leads to another device.
+
+        A missing or damaged identity is no proof of another device, and is handled elsewhere.
+
+        Raises:
+            DeviceUnavailableError: the path leads to another device.
+        """
+        directory, device = self._directory, self._device
+        try:
+            content = read_small_file(directory.disk, self._file)
+            if content == self._accepted:
+                return
+            found = DEVICE_IDENTITY.decode(content, self._file).device_id
+        except (FileNotFoundError, DeviceError, CorruptionError, UnknownFormatError):
+            return
+        # A replacement gets its identity before the registry is updated.
+        if any(
+            found in (each.device_id, each.replaced().device_id)
+            for each in read_registry(directory.disk, directory.devices)
+            if each.number == device.number
+        ):
+            self._accepted = content
+            return
+        reason = "the disk of another device is mounted at its path"
+        self._flags.set_flag(device.number, DeviceFlag.LOST, device.path, reason)
+        raise DeviceUnavailableError(
+            f"device {device.number} ({device.path}) is lost, because {reason}. Mount the "
+            "device's own disk or an empty disk"
+        )

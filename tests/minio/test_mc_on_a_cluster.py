@@ -27,4 +27,6 @@ def test_a_change_on_one_node_applies_on_the_others_at_once(mc: Mc, tmp_path: Pa
             return {each["endpoint"] for each in servers if each["state"] == "online"} == {*NAMES}
 
         wait_until(shows_all_nodes, "all nodes are online")
-        assert all(name in mc("admin", "info", second) for name in NAMES)
+        shown = mc("admin", "info", second)
+        assert all(name in shown for name in NAMES)
+        assert not any(word in shown for word in ("EC:", "Pool"))

@@ -185,8 +185,8 @@ RUNBOOKS: Final = {
         "devices.md#taking-a-device-out",
         "Keep the device attached, and find the damaged blobs in the node's log.",
         "Upload the affected objects again, restore them from a backup, or delete them.",
-        "Restart the server to retry the drain. Remove the device when `rucket admin device list` "
-        "shows it as drained.",
+        "Restart the server to retry the drain. When `rucket admin device list` shows the device "
+        "as drained, follow the server's log. A machine with parity keeps using the disk.",
     ),
     "RucketDamageFound": _runbook(
         "jobs.md#when-something-is-found",

@@ -150,6 +150,8 @@ async def _info(call: AdminCall) -> object:
     usage = _usage(buckets.values())
     online_count = sum(drive["state"] == "ok" for drive in drives)
     profile = gateway.fragments if machine is not None and drives else None
+    # For the type Erasure, mc presents the drives as a pool, and a missing parity as EC:0.
+    is_one_set = bool(drives) and (gateway.cluster is None or machine is not None)
     parity = {} if profile is None else {"standardSCParity": profile.parity_count}
     return {
         "mode": "online",
@@ -161,7 +163,7 @@ async def _info(call: AdminCall) -> object:
         "deletemarkers": {"count": usage["deleteMarkersCount"]},
         "usage": {"size": usage["size"]},
         "backend": {
-            "backendType": "Erasure",
+            "backendType": "Erasure" if is_one_set else "Unknown",
             "onlineDisks": online_count,
             "offlineDisks": len(drives) - online_count,
             "totalSets": [1],

@@ -34,6 +34,7 @@ _ALLOWED = {
     "disk/audit_file.py",
     "disk/physical_disks.py",
     "runtime/cpu_demand.py",
+    "runtime/thread_states.py",
 }
 
 

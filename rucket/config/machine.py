@@ -29,6 +29,9 @@ class MachineSettings(Section):
             node uses two consecutive ports. By default, the nodes use free ports on loopback.
         direct_reads: let every gateway read the fragments of large objects from all disks. With
             ``false``, only a disk's own node opens its files, and large GETs need more CPU time.
+        stale_reads: after too many disks have failed, start and serve reads even if the remaining
+            metadata may be outdated. Clients can then miss the latest writes, and get deleted
+            objects and revoked permissions.
     """
 
     disks: tuple[Annotated[Path, AfterValidator(absolute_path)], ...] = ()
@@ -36,6 +39,7 @@ class MachineSettings(Section):
     grow_to: int = Field(default=0, ge=0, le=DISK_COUNT_MAX)
     peer_bind: OptionalAddress = ""
     direct_reads: bool = True
+    stale_reads: bool = False
 
     @model_validator(mode="after")
     def _check_disks(self) -> Self:

@@ -17,6 +17,7 @@ from typing_extensions import override
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.ports.machine import Machine, MachineView, NodeProgress, SharedDevice
+from rucket.runtime.thread_states import is_runnable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,11 +44,13 @@ class Readiness(NamedTuple):
 
     Attributes:
         checked_s: the end of the check on the monotonic clock, or 0 if the gateway is not running.
+        pid: the gateway's process ID, or 0 if the gateway is not running.
     """
 
     service: Service = Service.NOTHING
     is_listening: bool = False
     checked_s: float = 0.0
+    pid: int = 0
 
 
 class _Devices(NamedTuple):
@@ -85,6 +88,36 @@ class SharedValue(Generic[T]):
         return self._last[1]
 
 
+class AppliedPositions:
+    """Shows without a majority that a node has every write that the machine has acknowledged.
+
+    A write is acknowledged or read only after some node has applied it. Each node records its
+    position here before it applies a command, and the position outlives the node. A read barrier
+    covers the writes from before the machine's start.
+
+    Each value is a single aligned word, so that a killed writer cannot leave half of it.
+    """
+
+    def __init__(self, nodes: Iterable[str]) -> None:
+        self._places = {name: place for place, name in enumerate(nodes)}
+        size_bytes = struct.calcsize("Q") * max(1, len(self._places))
+        self._positions = memoryview(mmap.mmap(-1, size_bytes)).cast("Q")
+        self._barriers = memoryview(mmap.mmap(-1, size_bytes)).cast("Q")
+
+    def record(self, node: str, sequence_number: int) -> None:
+        """Records that a node is about to apply the commands up to a position."""
+        place = self._places[node]
+        self._positions[place] = max(self._positions[place], sequence_number)
+
+    def record_barrier(self, node: str) -> None:
+        """Records that a node has passed a read barrier."""
+        self._barriers[self._places[node]] = 1
+
+    def required_of(self, node: str) -> int | None:
+        """Returns the position at which a node is current, or None if that is unknown."""
+        return (max(self._positions) or None) if self._barriers[self._places[node]] else None
+
+
 class MachineBoard:
     """The values that a machine's processes share.
 
@@ -95,6 +128,7 @@ class MachineBoard:
         view: written by the supervisor.
         progress, devices: written by the maintenance process of each node, by the node's name.
         readiness: written by each gateway.
+        positions: written by each node, and kept when a node stops.
     """
 
     def __init__(self, nodes: Iterable[str], gateways: Iterable[tuple[str, str]]) -> None:
@@ -104,6 +138,7 @@ class MachineBoard:
             name: SharedValue(_Devices(), _DEVICES_SIZE_BYTES) for name in self.progress
         }
         self.readiness = {each: SharedValue(Readiness()) for each in gateways}
+        self.positions = AppliedPositions(self.progress)
 
     def rivals_of(self, gateway: tuple[str, str]) -> list[Readiness]:
         """Returns the readiness of the other nodes' gateways on the same port."""
@@ -114,10 +149,15 @@ class MachineBoard:
             if other_node != node and (other == "console") == (name == "console")
         ]
 
-    def forget_node(self, node: str) -> None:
-        """Discards what a node has reported, because the node has stopped."""
+    def forget_node(self, node: str, *, keeps_devices: bool = False) -> None:
+        """Discards what a node has reported, because the node has stopped.
+
+        Args:
+            keeps_devices: whether its devices stay on offer, since some of its disks may work.
+        """
         self.progress[node].clear()
-        self.devices[node].clear()
+        if not keeps_devices:
+            self.devices[node].clear()
         for (other_node, _), value in self.readiness.items():
             if other_node == node:
                 value.clear()
@@ -145,3 +185,16 @@ class BoardLink(Machine):
     @override
     def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
         return self._board.devices[node].read().shared
+
+    @override
+    def record_position(self, sequence_number: int) -> None:
+        self._board.positions.record(self._node, sequence_number)
+
+    @override
+    def required_position(self) -> int | None:
+        return self._board.positions.required_of(self._node)
+
+    @override
+    def is_waiting_for_cpu(self, node: str) -> bool:
+        gateways = (it for (name, _), it in self._board.readiness.items() if name == node)
+        return any(is_runnable(pid) for each in gateways if (pid := each.read().pid))

@@ -57,7 +57,7 @@ async def main(
 ) -> None:
     """Runs the jobs of this node until the stop signal is set."""
     os.umask(0o077)
-    parts = build_maintenance(settings, row_versions)
+    parts = build_maintenance(settings, row_versions, machine=SIBLINGS.machine)
     gateway, cluster, spawn = parts.context, parts.cluster, parts.tasks.spawn_essential
     parts.commits.start()
     if SIBLINGS.machine is not None:

@@ -20,6 +20,7 @@ from rucket.daemon.membership.version_upgrade import (
     raise_version_in_cluster,
 )
 from rucket.daemon.metadata_recovery import await_metadata_source
+from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.node_metrics import measure_quorum, measure_upgrade
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import NodeParts, build_node
@@ -91,7 +92,7 @@ async def _main(
 async def _serve(
     settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
-    node = build_node(settings, row_versions)
+    node = build_node(settings, row_versions, SIBLINGS.machine)
     try:
         replayed = await node.tasks.run_blocking(_open, node, settings)
         _logger.info(

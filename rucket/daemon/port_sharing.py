@@ -7,6 +7,7 @@ can serve, all gateways keep listening, so that clients get an error that explai
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -16,6 +17,7 @@ from rucket.observe.log import get_logger
 from rucket.ports.tasks import next_poll
 from rucket.runtime.running_time import RUNNING_TIME
 from rucket.service.health_checks import HealthChecks
+from rucket.service.minority_reads import may_read_without_majority
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -66,7 +68,9 @@ async def share_port(
             _log.info("accepting clients again")
             server.rejoin()
         was_outdone = is_worse
-        board.readiness[gateway].write(Readiness(service, server.is_listening, now_s))
+        if service is Service.EVERYTHING:  # This needs a majority.
+            board.positions.record_barrier(gateway[0])
+        board.readiness[gateway].write(Readiness(service, server.is_listening, now_s, os.getpid()))
         await next_poll(context.tasks, CHECK_INTERVAL_S, _IDLE_SLACK_S)
 
 
@@ -74,7 +78,8 @@ async def _check(context: GatewayContext, health: HealthChecks, previous: Servic
     # The loss of the quorum counts as activity, but another program fills a disk unnoticed.
     is_known = previous is not Service.NOTHING and context.tasks.is_dormant()
     if not (is_known or await health.is_node_ready()):
-        return Service.NOTHING
+        is_readable = may_read_without_majority(context) and await health.can_read()
+        return Service.READS if is_readable else Service.NOTHING
     has_space = context.has_free_space
     is_full = has_space is not None and not await context.tasks.run_blocking(has_space)
     return Service.READS if is_full else Service.EVERYTHING

@@ -16,6 +16,7 @@ from rucket.daemon.machine_board import BoardLink
 from rucket.daemon.port_sharing import share_port
 from rucket.observe.log import process_name
 from rucket.service.health_checks import HealthChecks
+from rucket.service.minority_reads import may_read_without_majority
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -95,12 +96,18 @@ class Siblings:
             has_layout: whether the nodes have agreed on their placement. Until they have, the
                 first objects of a new store would be stored as replicas.
         """
-        if self._barrier is None:
+        if self._barrier is None or self._board is None:
             return None
         health = HealthChecks(context)
-        while not (stop.is_set() or await health.has_caught_up()):
+        deadline_s = 0.0
+        while not stop.is_set():
+            if await health.has_caught_up():
+                self._board.positions.record_barrier(self._node)
+                deadline_s = context.clock.monotonic_s() + _LAYOUT_WAIT_S_MAX
+                break
+            if may_read_without_majority(context):
+                break
             await context.tasks.sleep(_POLL_INTERVAL_S)
-        deadline_s = context.clock.monotonic_s() + _LAYOUT_WAIT_S_MAX
         while not (stop.is_set() or has_layout()) and context.clock.monotonic_s() < deadline_s:
             await context.tasks.sleep(_POLL_INTERVAL_S)
         position, listener = self._own()

@@ -72,6 +72,11 @@ class MachineView(msgspec.Struct, frozen=True):
         """The disks that the store's layout counts on."""
         return [each for each in self.disks if each.state.is_member]
 
+    @property
+    def may_lack_majority(self) -> bool:
+        """Whether so many disks with metadata have failed that no leader may be elected."""
+        return sum(each.has_metadata and not each.state.is_working for each in self.members) > 1
+
 
 class NodeProgress(msgspec.Struct, frozen=True):
     """What a node has established after a majority of the voters confirmed its index.
@@ -117,9 +122,25 @@ class Machine(Protocol):
         ...
 
     def share_devices(self, devices: tuple[SharedDevice, ...]) -> None:
-        """Offers this node's devices until the node stops, as it does when its disks change."""
+        """Offers this node's devices until the node restarts, as it does when its disks change."""
         ...
 
     def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
         """Returns the devices that a node of this machine offers."""
         ...
+
+    def record_position(self, sequence_number: int) -> None:
+        """Records that this node is about to apply the commands up to a position."""
+        del sequence_number
+
+    def required_position(self) -> int | None:
+        """Returns the log position that covers every write that the machine has acknowledged.
+
+        The result is None until this node has passed a read barrier since the machine's start.
+        """
+        return None
+
+    def is_waiting_for_cpu(self, node: str) -> bool:
+        """Returns whether a gateway of another node is running or waiting for a core."""
+        del node
+        return False

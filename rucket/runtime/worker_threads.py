@@ -11,11 +11,13 @@ import threading
 import time
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 from weakref import WeakSet
 
+from rucket.model.algorithms.liveness import STARVED_S_MAX
 from rucket.runtime.running_time import RUNNING_TIME
 from rucket.runtime.system import disk_read_count
+from rucket.runtime.thread_states import may_wait_for_disk
 
 if TYPE_CHECKING:
     import asyncio
@@ -25,6 +27,8 @@ _Call = tuple["asyncio.Future[Any]", "Callable[..., Any]", tuple[Any, ...]]
 
 _MEMORY_S_MAX: Final = 1.0
 """Work that takes longer than this is assumed to have accessed the device."""
+
+_INSPECTION_INTERVAL_S: Final = 0.25
 
 
 _POOLS: Final[WeakSet[WorkerThreads]] = WeakSet()
@@ -48,9 +52,17 @@ class WorkerThreads:
         only_reads: whether the calls never change a file.
     """
 
+    inspects_threads: ClassVar[bool] = False
+    """Whether a stall counts only while the kernel shows that a thread may be waiting for a disk.
+
+    Threads also wait for CPU time and for other nodes. The nodes of a machine set this, because
+    their writes may need every disk, so a disk that is wrongly avoided fails them.
+    """
+
     def __init__(
         self, loop: asyncio.AbstractEventLoop, count: int, *, only_reads: bool = False
     ) -> None:
+        self._inspected_s = 0.0
         self.only_reads = only_reads
         self._loop = loop
         self._count = count
@@ -117,9 +129,22 @@ class WorkerThreads:
                 return 0.0
             except RuntimeError:  # the event loop modified the dict concurrently
                 continue
+            if self.inspects_threads:
+                self._inspect_threads(oldest_s)
             since_s = max(oldest_s, self._responded_s)
             stalled_s = time.monotonic() - since_s
             return stalled_s if stalled_s < 1 else RUNNING_TIME.elapsed_s(since_s)
+
+    def _inspect_threads(self, oldest_s: float) -> None:
+        """Restarts the stall's clock if the device cannot be the cause."""
+        now_s = time.monotonic()
+        checked_s = max(oldest_s, self._responded_s, self._inspected_s)
+        # A thread may wait for a lock whose holder hangs on the device, so this excuse expires.
+        if now_s - checked_s < _INSPECTION_INTERVAL_S or now_s - oldest_s > STARVED_S_MAX:
+            return
+        if not any(may_wait_for_disk(each.native_id or 0) for each in tuple(self._threads)):
+            self._responded_s = now_s
+        self._inspected_s = now_s
 
     def fail_queued(self, error: Exception) -> None:
         """Fails all queued calls with `error`, without running them."""

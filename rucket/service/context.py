@@ -249,6 +249,7 @@ class GatewayContext(ServiceContext):
         has_declared_state: Returns True once the node's readiness no longer depends on the
             declarations being applied.
         machine: The disks of the whole machine, if this node belongs to one machine with parity.
+        allows_outdated_reads: The setting `machine.stale_reads`.
     """
 
     open_log: Callable[[], LogReader] | None = None
@@ -261,3 +262,4 @@ class GatewayContext(ServiceContext):
     has_free_space: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)
     machine: Machine | None = None
+    allows_outdated_reads: bool = False

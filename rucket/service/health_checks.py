@@ -14,6 +14,7 @@ from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
 from rucket.service.geo.requests.peer_barriers import PeerBarriers
 from rucket.service.geo.serving.gate import gate_of
+from rucket.service.minority_reads import await_readable
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.state.keys.master_keys import keys_only_on_peers
 
@@ -80,6 +81,7 @@ class HealthChecks:
             None if is_full_alone is None else CapacityHealth(is_full_alone, context.tasks)
         )
         self._barrier = _SharedCheck(context, "read-health", self._passes_barrier)
+        self._reading = _SharedCheck(context, "reading-health", self._is_readable)
         self._lookup = _SharedCheck(context, "database-health", self._reads_database)
         self._storage = _SharedCheck(context, "write-health", self._has_storage)
         self._survey = _SharedCheck(context, "maintenance-health", self._is_ok_to_stop)
@@ -108,7 +110,7 @@ class HealthChecks:
         """Returns whether this node can serve consistent reads."""
         return (
             self._is_configured()
-            and await self._barrier.passes()
+            and await self._reading.passes()
             and await self._can_look_up()
             and self._serves_clients()
         )
@@ -175,6 +177,10 @@ class HealthChecks:
     async def _passes_barrier(self) -> bool:
         if self._context.cluster is not None:
             await self._context.cluster.read_barrier()
+        return True
+
+    async def _is_readable(self) -> bool:
+        await await_readable(self._context)
         return True
 
     async def _has_storage(self) -> bool:

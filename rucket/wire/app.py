@@ -25,6 +25,7 @@ from rucket.model.errors import (
     InternalError,
     InvalidAccessKeyId,
     InvalidToken,
+    MajorityLostError,
     MethodNotAllowed,
     OperatingError,
     S3Error,
@@ -46,6 +47,7 @@ from rucket.service.geo.requests.setting_changes import one_change
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
+from rucket.service.minority_reads import may_read_without_majority
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
 from rucket.service.overload.administrators import is_administrator
@@ -345,8 +347,14 @@ class S3Application:
             if reads is not None and is_for_s3 and is_plain_object_read(exchange, target):
                 attempt = partial(self._serve_s3_operation, exchange, target)
                 return await reads.serve(attempt, partial(self._forget_attempt, exchange))
-            if not _has_passed_barrier(exchange):
-                await cluster.read_barrier()
+            try:
+                if not _has_passed_barrier(exchange):
+                    await cluster.read_barrier()
+            except MajorityLostError:
+                is_iam = target.bucket is None and is_iam_request(exchange)
+                is_read = exchange.method in {"GET", "HEAD"} and not (is_for_admin or is_iam)
+                if not (is_read and may_read_without_majority(self._context)):
+                    raise
         if exchange.is_for_website:
             return await self._serve_website(exchange, target)
         if is_for_admin:

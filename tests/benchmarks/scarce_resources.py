@@ -2,6 +2,7 @@
 
     python -m tests.benchmarks.scarce_resources 1x4 1x8 3x1 --cores 0 0.25
     python -m tests.benchmarks.scarce_resources 1x4 1x8 --cores 1 --memory-mib 1024 --reads
+    python -m tests.benchmarks.scarce_resources 1x8 --crowded 2
     python -m tests.benchmarks.scarce_resources 3x1 --failover
 
 A layout is NODESxDISKS. Each node gets the limits, and 0 cores means no limit. Needs root.
@@ -11,6 +12,7 @@ import argparse
 import os
 import signal
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -31,6 +33,8 @@ from tests.support.server import rucket_command, start_together
 
 _MIB = 1024 * 1024
 _KUBERNETES_PERIOD_US = 100_000
+_BUSY_COMMAND = sys.executable, "-c", f"import os\nwhile os.getppid() == {os.getpid()}: pass"
+_CROWDED_NICENESS = 19
 _FAILURES = (BotoCoreError, ClientError)
 
 
@@ -74,17 +78,33 @@ def _start(stack, layout, cores, options):
     return servers
 
 
+def _crowd(stack, servers, count):
+    """Makes the servers share one core with busy programs that have a higher priority."""
+    core = {max(os.sched_getaffinity(0))}
+    for _ in range(count):
+        # The scheduler may share a core between sessions first, and between their threads next.
+        busy = stack.enter_context(subprocess.Popen(_BUSY_COMMAND, start_new_session=True))
+        stack.callback(busy.kill)
+        os.sched_setaffinity(busy.pid, core)
+    for thread in (it for each in servers for one in each.processes() for it in one.threads()):
+        with suppress(ProcessLookupError):
+            os.sched_setaffinity(thread.id, core)
+            os.setpriority(os.PRIO_PROCESS, thread.id, _CROWDED_NICENESS)
+
+
 def _cpu_s(servers):
     return sum(sum(it.cpu_times()[:4]) for server in servers for it in server.processes())
 
 
-def _transfer(servers, options):
+def _transfer(stack, servers, options):
     retries = {"mode": "legacy"}  # This default of the SDK makes five attempts.
     config = Config(max_pool_connections=options.clients, retries=retries)
     clients = [boto_client(server, "s3", config=config) for server in servers]
     body = os.urandom(int(options.size_mib * _MIB))
     wait_until(lambda: clients[0].create_bucket(Bucket="files"), retry_on=_FAILURES)
 
+    if options.crowded:
+        _crowd(stack, servers, options.crowded)
     retried, finished_s = Counter(), []
 
     def note_failure(response, caught_exception, **_):
@@ -162,6 +182,7 @@ def main():
     parser.add_argument("--clients", type=int, default=32)
     parser.add_argument("--size-mib", type=float, default=8)
     parser.add_argument("--reads", action="store_true", help="read each object back")
+    parser.add_argument("--crowded", type=int, help="the number of competing busy programs")
     parser.add_argument("--failover", action="store_true")
     parser.add_argument("--program", nargs="+", help="the command of another Rucket")
     parser.add_argument("--log", type=Path, help="a file for the logs of the last run")
@@ -176,7 +197,7 @@ def main():
                     _fail_over(servers, signal.SIGKILL)
                     print()
                 else:
-                    has_passed &= _transfer(servers, options)
+                    has_passed &= _transfer(stack, servers, options)
     return 0 if has_passed else 1
 
 

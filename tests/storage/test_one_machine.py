@@ -88,6 +88,9 @@ class Objects:
         for writer in writers:
             writer.result()
 
+    def delete(self, key: str) -> None:
+        self._client().delete_object(Bucket=_BUCKET, Key=key)
+
     def verify(self) -> None:
         s3 = client_of(self.server)
         for key, size in self.sizes.items():
@@ -324,6 +327,60 @@ def test_a_single_server_is_converted_and_then_survives_the_loss_of_its_first_di
             "aws_secret_access_key": key["SecretAccessKey"],
         }
         assert "carol" in boto_client(server, "sts", **credentials).get_caller_identity()["Arn"]
+
+
+@needs_root
+@pytest.mark.parametrize("victims", [(1, 2), (0, 1)], ids=["a whole node", "a stranded disk"])
+def test_two_of_four_disks_serve_reads_but_need_consent_after_a_restart(
+    tmp_path: Path, victims: tuple[int, int]
+) -> None:
+    with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
+        paths = [each.path for each in disks]
+        server = _start(stack, machine_on(tmp_path, paths, cluster={"level": "durable"}))
+        objects = Objects(server)
+        objects.write()
+        for number in victims:
+            disks[number].unmount()
+        _wait_for_log(server, "the cluster has no leader")
+
+        wait_until(lambda: _health(server) == 200, server.log_tail, _WAIT_S)
+        objects.verify()
+        with pytest.raises(ClientError, match="ServiceUnavailable"):
+            objects.delete("key-0")
+
+        server.stop()
+        with pytest.raises(ServerProcessError, match=r"machine\.stale_reads"):
+            server.start(ready_timeout_s=_WAIT_S)
+        server.config["machine"]["stale_reads"] = True
+        server.spawn()  # `start` would wait until the server accepts writes.
+        wait_until(lambda: _health(server) == 200, server.log_tail, _WAIT_S)
+        objects.verify()
+
+        for number in victims:
+            disks[number].mount()
+        objects.write(3)
+        objects.verify()
+
+
+@needs_root
+def test_no_empty_store_starts_in_place_of_unmounted_disks(tmp_path: Path) -> None:
+    with loop_disks(tmp_path, 3) as disks, ExitStack() as stack:
+        paths = [each.path for each in disks]
+        environment = {"XDG_STATE_HOME": str(tmp_path / "state")}
+        server = machine_on(tmp_path, paths)
+        server.environment.update(environment)
+        _start(stack, server).stop()
+        for disk in disks:
+            disk.unmount()
+
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        environment |= {"MINIO_ROOT_USER": "admin", "MINIO_ROOT_PASSWORD": "a-long-password"}
+        command = "server", "--check", "--address", address, *map(str, paths)
+        refusal = run_rucket(*command, environment=environment)
+
+        assert refusal.returncode != 0
+        assert "that disk is not mounted now" in refusal.stderr
+        assert not any(each for path in paths for each in path.iterdir())
 
 
 def test_a_node_writes_nothing_to_an_unmounted_path_before_it_is_stopped(tmp_path: Path) -> None:

@@ -117,6 +117,7 @@ class ReplicatedLogPorts:
         create_raft_log_storage: Creates the Raft log's storage, which syncs every write.
         first_undelivered: See `CatchUp`.
         timestamp_clock: Provides the timestamps, instead of the time that most voters agree on.
+        before_apply: Receives the position of committed commands before they are applied.
     """
 
     disk: Disk
@@ -130,6 +131,7 @@ class ReplicatedLogPorts:
     random: Random
     first_undelivered: Callable[[], int | None] = lambda: None
     timestamp_clock: Clock | None = None
+    before_apply: Callable[[int], None] = lambda _: None
 
 
 class ReplicatedLog(Log, LinkHandler, CatchUpHost):
@@ -278,6 +280,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         if raft_log.is_bootstrapped and (applied > last or not raft_log.is_behind_wal):
             committed = max(committed, raft_log.index_containing(max(last, applied)) or 0)
         self._commands.catch_up(raft_log, committed)
+        self._ports.before_apply(self._commands.last)
         self._committed_at_open = committed
         if self._awaited is None:
             self._join(committed)
@@ -737,6 +740,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         """
         if not entries:
             return
+        self._ports.before_apply(entries[-1].sequence_number)
         await retry_while_disk_full(self._tasks, lambda: self._commands.log.append_entries(entries))
         if not are_in_raft_log:
             await self._commands.log.sync()

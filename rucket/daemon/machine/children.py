@@ -27,6 +27,7 @@ from rucket.model.errors import OperatingError
 from rucket.net.sockets.shared_ports import bind_shared
 from rucket.observe.log import set_process_name, set_process_scope
 from rucket.observe.metrics.endpoint import serve_metrics
+from rucket.runtime.worker_threads import WorkerThreads
 
 if TYPE_CHECKING:
     import socket
@@ -136,6 +137,7 @@ class Node(Child):
         def main(notify_ready: Callable[[], None]) -> ExitCode:
             set_process_scope(self.name)
             SIBLINGS.prepare(self.name, self._listeners, self._barrier, self._board)
+            WorkerThreads.inspects_threads = True
             for device in plan.devices:
                 require_marker(device.parent / RECORD_NAME)
             if plan.previous_data_dir is not None:
@@ -191,7 +193,7 @@ class Node(Child):
                 stop_listening(listener)
 
     def _close_listeners(self) -> None:
-        self._board.forget_node(self.name)
+        self._board.forget_node(self.name, keeps_devices=True)
         while self._listeners:
             _, (position, listener) = self._listeners.popitem()
             self._barrier.set_serving(position, is_serving=False)

@@ -31,6 +31,7 @@ from rucket.datadir.machine_disks import (
     format_paths,
 )
 from rucket.datadir.machine_records import DiskRecord, write_record
+from rucket.datadir.remembered_mounts import remember_mounts
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError, OperatingError
 from rucket.net.cluster.member_identity import MemberIdentity
@@ -78,6 +79,7 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
             if not _is_running(disks.store, disks.working):
                 disks = _add_disks(settings, disks, survey)
             store = disks.store
+            remember_mounts(disks.working.values(), store.store_id)
             warn_about_memory(memory_share(settings, store))
             _start_clock(disks)
             server = settings.server
@@ -156,12 +158,15 @@ def _open_disks(settings: Settings, store: Store, states: Mapping[Path, DiskStat
         disks = DiskSet(store, assumes_separate_disks=is_separate, is_recovering=True)
         disks.update(states)
     usable = {*disks.working, *(disks.replacements.values() if disks.is_recovering else ())}
-    if not disks.allows_quorum and len(usable) < len(store.disks):
+    has_metadata = any(numbers[0] in disks.working for numbers in store.layout.nodes.values())
+    serves_reads = settings.machine.stale_reads and has_metadata
+    if not (disks.allows_quorum or serves_reads) and len(usable) < len(store.disks):
         disks.report_changes()
         raise DataDirectoryError(
             f"only {len(disks.working)} of the store's {len(store.disks)} disks are usable, and "
             "they hold too few copies of the metadata. Mount the other disks, and list all disks "
-            "of the store. If those disks are lost for good, run `rucket machine recover`"
+            "of the store. If those disks are lost for good, run `rucket machine recover`. To read "
+            "from the remaining disks, which may lack the latest writes, set machine.stale_reads"
         )
     return disks
 

@@ -25,6 +25,7 @@ from rucket.daemon.machine.children import Child, Node, serve_machine_metrics
 from rucket.daemon.machine.disk_view import DiskViews
 from rucket.daemon.machine.node_settings import plan_node, worker_count
 from rucket.daemon.machine.rebuilding import Rebuilding
+from rucket.daemon.machine.stranded_devices import offer_stranded_devices
 from rucket.daemon.machine_board import MachineBoard
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import DrainBarrier
@@ -84,6 +85,7 @@ class MachineSupervisor(Supervision[Child]):
                 gateways["console"] = next(positions), settings.console_address
             places[name] = gateways
         self._board = MachineBoard(places, [(it, name) for it in places for name in places[it]])
+        offer_stranded_devices(disks, self._board)
         self._nodes = [Node(*each, self._barrier, self._board) for each in places.items()]
         self._metrics = [Child("metrics")] if settings.metrics.enabled else []
         super().__init__(clock, [*self._nodes, *self._metrics], announce)

@@ -34,7 +34,7 @@ from rucket.config.discovery import Ec2Source, HostsSource, parse_source
 from rucket.daemon.membership.identity import identity_of
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
-from rucket.model.encoding.bind_address import BindAddress, ports_collide
+from rucket.model.encoding.bind_address import NOWHERE, BindAddress, describe_address, ports_collide
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
@@ -62,8 +62,6 @@ if TYPE_CHECKING:
 POLL_INTERVAL_S: Final = 1.0
 RECHECK_INTERVAL_S: Final = 10.0
 
-NOWHERE: Final = BindAddress("127.0.0.1", 1)
-"""The address of an absent node whose last address belongs to another node. It refuses at once."""
 
 MemberAddresses = dict[str, BindAddress]
 
@@ -191,7 +189,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
     _log.info(
         "discovered the cluster's nodes",
         node=cluster.node_id,
-        members={name: str(address) for name, address in members.items()},
+        members={name: describe_address(address) for name, address in members.items()},
     )
     return settings.model_copy(update={"cluster": cluster})
 
@@ -339,7 +337,7 @@ class MemberWatch:
                 _log.warning(
                     "a node's address has changed",
                     member=name,
-                    before=str(known[name]),
+                    before=describe_address(known[name]),
                     address=str(address),
                 )
         for name in sorted(known.keys() - found.keys() - {self._own}):

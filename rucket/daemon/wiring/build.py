@@ -252,7 +252,9 @@ def backlog_overrides(settings: Settings) -> dict[str, int]:
     }
 
 
-def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
+def build_node(
+    settings: Settings, row_versions: RowVersions, machine: Machine | None = None
+) -> NodeParts:
     """Creates the data directory if necessary and builds the node's components without starting
     them.
     """
@@ -306,6 +308,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
             reserve.release,
             # The voters of one machine share a system clock, so they cannot correct each other.
             GUARDED_CLOCK if settings.is_one_machine else None,
+            (lambda _: None) if machine is None else machine.record_position,
         )
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
@@ -385,6 +388,7 @@ def build_gateway(
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
         is_device_full=is_full,
         machine=machine,
+        allows_outdated_reads=settings.machine.stale_reads,
         fragments=settings.cluster.redundancy.fragments,
         fragments_from_bytes=settings.cluster.redundancy.fragments_from_bytes,
         has_free_space=partial(
@@ -404,6 +408,7 @@ def build_maintenance(
     settings: Settings,
     row_versions: RowVersions | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
+    machine: Machine | None = None,
 ) -> GatewayParts[ServiceContext]:
     """Builds the maintenance process. The node must already have prepared the data directory.
 
@@ -411,7 +416,9 @@ def build_maintenance(
     cached only if `row_versions` is given, because that is how the node process signals that a
     cached row has changed.
     """
-    return _build_client(settings, row_versions, thread_count, ALWAYS, serves_requests=False)
+    return _build_client(
+        settings, row_versions, thread_count, ALWAYS, serves_requests=False, machine=machine
+    )
 
 
 def build_watermark_file(settings: Settings) -> WatermarkFile:
@@ -466,7 +473,7 @@ def _build_client(
         from rucket.daemon.wiring.replicas import connect_cluster
 
         cluster = connect_cluster(
-            settings.cluster, index, directory, sends_heartbeats=is_maintenance
+            settings.cluster, index, directory, sends_heartbeats=is_maintenance, machine=machine
         )
     devices = open_node_devices(
         directory,

@@ -163,6 +163,7 @@ def connect_cluster(
     directory: DataDirectory | None = None,
     *,
     sends_heartbeats: bool = True,
+    machine: Machine | None = None,
 ) -> ClusterParts | None:
     """Creates this process's clients for all peers, or returns None on a standalone server. The
     caller must close the result.
@@ -210,6 +211,7 @@ def connect_cluster(
             settings.trusted_network,
             is_tls_only=settings.tls_only,
             patience=RUNNING_TIME.patience,
+            is_waiting_for_cpu=lambda: bool(machine and machine.is_waiting_for_cpu(node.name)),
         )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())

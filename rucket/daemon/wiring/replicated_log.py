@@ -125,6 +125,7 @@ def build_member_log(
     first_undelivered: Callable[[], int | None],
     release_reserve: Callable[[], bool],
     timestamp_clock: Clock | None = None,
+    before_apply: Callable[[int], None] = lambda _: None,
 ) -> ReplicatedLogParts:
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
@@ -153,6 +154,7 @@ def build_member_log(
         random,
         first_undelivered,
         timestamp_clock,
+        before_apply,
     )
     log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
     levels, newest = sockets.feature_levels, sockets.newest_versions

@@ -7,6 +7,9 @@ because a process that is paused or short of CPU time cannot hear its peers.
 The scheduler favors the light thread that keeps this time over the busy threads that answer peers.
 A process whose ticks are late therefore also allows its peers more of that time.
 
+On one machine, no guess is needed. The kernel shows whether a silent peer is waiting for CPU time,
+and such a peer counts as alive for up to `STARVED_S_MAX`.
+
 Source: Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate Failure
 Detection".
 """
@@ -23,6 +26,8 @@ if TYPE_CHECKING:
 
 SILENT_S: Final = 2.0
 PATIENCE_MAX: Final = 4.0
+STARVED_S_MAX: Final = 60.0
+"""A peer that is stuck in a loop also wants CPU time, but never responds."""
 
 _LATENESS_WINDOW_S: Final = 3.0
 _TICK_TOLERANCE: Final = 1.5

@@ -64,6 +64,15 @@ class BindAddress:
         return f"[{self.host}]" if ":" in self.host else self.host
 
 
+NOWHERE = BindAddress("127.0.0.1", 1)
+"""The address of an absent node whose last address belongs to another node. It refuses at once."""
+
+
+def describe_address(address: BindAddress) -> str:
+    """Formats a node's address for an operator."""
+    return "unknown" if address == NOWHERE else str(address)
+
+
 def parse_host(text: str) -> str:
     """Parses and normalizes an IP address.
 

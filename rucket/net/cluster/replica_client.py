@@ -36,7 +36,8 @@ import msgspec
 from typing_extensions import override
 
 from rucket.model.algorithms.health import HEARTBEAT_S, FailureDetector, Health
-from rucket.model.algorithms.liveness import is_dead, proves_death
+from rucket.model.algorithms.liveness import SILENT_S, STARVED_S_MAX, is_dead, proves_death
+from rucket.model.encoding.bind_address import NOWHERE
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import json_decoder, msgpack_decoder
 from rucket.model.errors import DeviceError, DeviceUnavailableError
@@ -133,6 +134,7 @@ class ReplicaClient(BlobPeer):
         trusted_network: see `BulkOffer`.
         is_tls_only: whether large transfers use ordinary links instead of bulk connections.
         patience: see `RunningTime.patience`.
+        is_waiting_for_cpu: see `Machine.is_waiting_for_cpu`.
 
     Attributes:
         is_late: whether a request had been waiting for some time at the last check.
@@ -150,7 +152,10 @@ class ReplicaClient(BlobPeer):
         *,
         is_tls_only: bool = False,
         patience: Callable[[], float] = lambda: 1.0,
+        is_waiting_for_cpu: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_waiting_for_cpu = is_waiting_for_cpu
+        self._starved_s = -math.inf
         self._patience = patience
         self.name = name
         self.is_late = False
@@ -275,6 +280,10 @@ class ReplicaClient(BlobPeer):
         )
         self._heard_s = max(self._heard_s, *(link.heard_s for link in links))
         silent_s = now_s - self._heard_s
+        is_overdue = SILENT_S / 4 <= min(unanswered_s, silent_s) < STARVED_S_MAX
+        if is_overdue and not self._is_unreachable and self._is_waiting_for_cpu():
+            self._starved_s = now_s
+        silent_s = min(silent_s, now_s - self._starved_s)
         if not self._is_unreachable and is_dead(unanswered_s, silent_s, self._patience()):
             self._declare_dead(f"it has sent nothing for {unanswered_s:.0f} s")
         is_waiting = is_probing or max(stalled_s, unanswered_s) > WAIT_S_MAX / 4
@@ -346,7 +355,12 @@ class ReplicaClient(BlobPeer):
             link.reset()
         self._client.close()
         self._detector.mark_failed()
-        if not was_unreachable:
+        if was_unreachable:
+            return
+        # The blob port follows the node's port.
+        if self._client.host == NOWHERE.host and self._client.port == NOWHERE.port + 1:
+            _logger.warning("node %s is not responding: its address is unknown", self.name)
+        else:
             address = f"{self._client.host}, port {self._client.port}"
             _logger.warning("node %s at %s is not responding: %s", self.name, address, reason)
 

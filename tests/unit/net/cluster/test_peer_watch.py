@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rucket.config.cluster import blob_address
 from rucket.model.algorithms.health import Health
-from rucket.model.algorithms.liveness import PATIENCE_MAX, SILENT_S
+from rucket.model.algorithms.liveness import PATIENCE_MAX, SILENT_S, STARVED_S_MAX
+from rucket.model.encoding.bind_address import NOWHERE
 from rucket.model.names import BlobId
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster import link_session, peer_watch
@@ -193,3 +195,43 @@ def test_the_waits_of_consecutive_probes_add_up_in_a_starved_process(
         client._probing.result(WAIT_S_MAX)
 
     assert verdicts == [Health.HEALTHY, Health.FAILED]
+
+
+@pytest.mark.parametrize(("is_starved", "alive_s"), [(False, SILENT_S), (True, STARVED_S_MAX)])
+def test_a_silent_peer_is_alive_while_it_waits_for_cpu_time(
+    node: Node, stack: ExitStack, *, is_starved: bool, alive_s: float
+) -> None:
+    released = threading.Event()
+
+    class Silent(HttpClient):
+        def open_socket(self) -> socket.socket:
+            released.wait()
+            raise TimeoutError
+
+    clock, watch = _Clock(), stack.enter_context(closing(PeerMonitor(read_report=dict)))
+    http = Silent(f"https://{HOST}:{node.port}", WAIT_S_MAX, node.tls[1], "", clock)
+    client = ReplicaClient("peer", http, clock, watch, is_waiting_for_cpu=lambda: is_starved)
+    stack.callback(client.close)
+    stack.callback(released.set)
+    client.mark_down(TimeoutError())
+    watch.check()
+
+    clock.now_s += alive_s - 0.5
+    assert watch.check()["peer"] is not Health.FAILED
+    clock.now_s += SILENT_S + 1
+    assert watch.check()["peer"] is Health.FAILED
+
+
+def test_the_log_names_no_address_for_a_node_that_has_lost_its_address(
+    node: Node, stack: ExitStack, caplog: pytest.LogCaptureFixture
+) -> None:
+    class Refusing(HttpClient):
+        def open_socket(self) -> socket.socket:
+            raise ConnectionRefusedError
+
+    http = Refusing(f"https://{blob_address(NOWHERE)}", WAIT_S_MAX, node.tls[1], "", _Clock())
+    client = stack.enter_context(closing(ReplicaClient("peer", http, _Clock())))
+
+    client.mark_down(ConnectionRefusedError())
+
+    assert "node peer is not responding: its address is unknown" in caplog.text

@@ -1,0 +1,30 @@
+"""Lets gateways read the working disks of a node that cannot start without its first disk."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from rucket.daemon.machine_board import BoardLink
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import OperatingError
+from rucket.ports.machine import SharedDevice
+from rucket.store.blobs.device_preparation import read_identity
+from rucket.store.blobs.device_records import IDENTITY_NAME
+
+if TYPE_CHECKING:
+    from rucket.daemon.machine.disk_set import DiskSet
+    from rucket.daemon.machine_board import MachineBoard
+
+
+def offer_stranded_devices(disks: DiskSet, board: MachineBoard) -> None:
+    """Offers the devices in place of their nodes. This call reads the disks."""
+    for name, (first, *others) in disks.store.layout.nodes.items():
+        if first in disks.working:
+            continue
+        devices = []
+        for path in (disks.store.device(n, disks.working[n]) for n in others if n in disks.working):
+            with suppress(FileNotFoundError, OperatingError):
+                identity = read_identity(OsDisk(), str(path / IDENTITY_NAME))
+                devices.append(SharedDevice(identity.number, str(path), 1.0))
+        BoardLink(board, name).share_devices(tuple(devices))

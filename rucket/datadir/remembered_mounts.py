@@ -66,8 +66,8 @@ def remember_mounts(paths: Iterable[Path], store_id: str) -> None:
         known = dict(_records(path))
         for file in (each for each in known if known[each] != mount):
             with suppress(OSError, OperatingError):
-                OsDisk().remove(str(file))
-        if mount.mount_point in _NO_DISKS or mount in known.values():
+                _FORMAT.write(OsDisk(), str(file), mount)
+        if mount.mount_point in _NO_DISKS or known:
             continue
         if not any(_save(file, mount) for file in _files(path)):
             _log.info(
@@ -97,6 +97,8 @@ def refuse_forgotten_mounts(paths: Iterable[Path], store_id: str = "") -> None:
 
 
 def _is_unmounted(known: _Mount, path: Path) -> bool:
+    if known.mount_point in _NO_DISKS:
+        return False
     current = _mount_of(path, "")
     if current.mount_point != known.mount_point:
         return not Path(current.mount_point).is_relative_to(known.mount_point)

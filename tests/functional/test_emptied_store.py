@@ -1,11 +1,13 @@
 """A full store accepts writes again after clients have deleted objects. The tests need root."""
 
 import io
+import json
 import os
 import shutil
 import subprocess
 import tarfile
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from functools import partial
 from itertools import count
 
 import pytest
@@ -13,9 +15,11 @@ from botocore.exceptions import ClientError
 
 from rucket.disk.os_disk import OsDisk
 from rucket.store.checkpoints.files import list_checkpoints
+from rucket_platform.faults.disks import fill as fill_disk
 from rucket_platform.faults.disks import small_disk
 from tests.crash.workload import connect
 from tests.support.cluster import Cluster
+from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import Regions
 from tests.support.server import ALICE, RucketProcess, rucket_command
@@ -109,7 +113,10 @@ def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildabl
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 64)
         server.stop()
-        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
+        server.config["storage"]["wal"] = {
+            "segment_size_bytes": MIB,
+            "trim_without_checkpoint": True,
+        }
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
         server.start()
         client = connect(server.endpoint, ALICE)
@@ -188,3 +195,52 @@ def test_a_start_without_a_disk_leaves_space_for_clients_and_replication(tmp_pat
             "replication continues",
             timeout_s=TIMEOUT_S,
         )
+
+
+def test_a_full_server_gives_up_its_log_only_with_consent(tmp_path):
+    def change_policy():
+        """Returns whether the change was accepted. It takes space in the log, and frees none."""
+        sid = f"{next(_numbers):019000}"
+        statement = {"Sid": sid, "Effect": "Deny", "Principal": "*", "Action": "s3:GetObjectAcl"}
+        statement["Resource"] = "arn:aws:s3:::bucket/*"
+        with suppress(ClientError):
+            client.put_bucket_policy(Bucket="bucket", Policy=json.dumps({"Statement": [statement]}))
+            return True
+        return False
+
+    def is_rebuildable():
+        """The rebuild uses a copy, because it needs space."""
+        copy = shutil.copytree(disk / "data", tmp_path / "copy", ignore=lambda *_: ["run"])
+        shutil.rmtree(copy / "index")
+        ran = run_rucket("rebuild-index", "-d", str(copy))
+        shutil.rmtree(copy)
+        return ran.returncode == 0
+
+    with ExitStack() as stack:
+        disk, server, client = server_on(stack, tmp_path, 96)
+        fill(client, 8000)
+        objects = versions(client)
+        fill_disk(disk)
+        for _ in range(2000):
+            if not change_policy() and "for further deletes" in server.log_tail(200):
+                break
+        wait_until(lambda: "for further deletes" in server.log_tail(10_000), "the error")
+        server.stop()
+        assert is_rebuildable()
+        assert "trim_without_checkpoint" in server.log_tail(10_000)
+
+        server.config["storage"]["wal"] = {"trim_without_checkpoint": True}
+        server.start()
+        wait_until(change_policy, "the log has space")
+        for start in range(0, len(objects), 200):
+            wait_until(
+                partial(is_deleted, client, objects[start : start + 200]), timeout_s=TIMEOUT_S
+            )
+        await_write(client, 8000)
+
+
+def is_deleted(client, objects):
+    with suppress(AssertionError, ClientError):
+        delete(client, objects)
+        return True
+    return False

@@ -322,7 +322,12 @@ def build_node(
         tasks,
         clock,
         [
-            BudgetedLogRetention(space, lambda: log.synced_sequence_number, reserve.is_used_up),
+            BudgetedLogRetention(
+                space,
+                lambda: log.synced_sequence_number,
+                reserve.is_used_up,
+                may_trim=cluster.is_enabled or settings.storage.wal.trim_without_checkpoint,
+            ),
             CursorLogRetention(cursors, backlog, settings.events.backlog_bytes_max),
             streams,
         ],

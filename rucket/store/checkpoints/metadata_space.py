@@ -6,9 +6,10 @@ gives up its other files in this order:
 
 1. Checkpoints are written early, so that the log stays short.
 2. The fallback is removed. This is the older checkpoint and the log up to the newer checkpoint.
-3. If deletes are about to fail and no checkpoint fits, the log is trimmed without a checkpoint.
-   The index then cannot be rebuilt until a checkpoint fits again. This can only happen if the held
-   space was taken by an earlier release, by another program or by writes through other nodes.
+3. If deletes are about to fail and no checkpoint fits, a cluster node trims its log without a
+   checkpoint, because other nodes have the index too. A single server needs the operator's consent.
+   This can only happen if the held space was taken by an earlier release, by another program or by
+   writes through other nodes.
 """
 
 from __future__ import annotations

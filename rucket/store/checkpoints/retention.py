@@ -37,6 +37,15 @@ if TYPE_CHECKING:
 RETAINED_COUNT: Final = 2
 DAMAGED_SUFFIX: Final = ".damaged"
 
+_TRIMMING: Final = (
+    "Rucket is removing old log records, so the index cannot be rebuilt until the next checkpoint. "
+    "Delete objects or add disk space"
+)
+_NOT_TRIMMING: Final = (
+    "Deletes will soon fail, because the log is needed to rebuild the index. Free up or add disk "
+    "space. Otherwise, create a backup, and restart with storage.wal.trim_without_checkpoint"
+)
+
 _logger = logging.getLogger(__name__)
 
 
@@ -64,6 +73,7 @@ class BudgetedLogRetention:
     Args:
         synced: Returns the newest record that is durable in the WAL.
         is_reserve_used_up: Returns whether deletes are about to fail. This call blocks.
+        may_trim: Whether the index may become this node's only copy of the metadata.
     """
 
     def __init__(
@@ -71,7 +81,10 @@ class BudgetedLogRetention:
         space: MetadataSpace,
         synced: Callable[[], int],
         is_reserve_used_up: Callable[[], bool],
+        *,
+        may_trim: bool = False,
     ) -> None:
+        self._may_trim = may_trim
         self._space = space
         self._synced = synced
         self._is_reserve_used_up = is_reserve_used_up
@@ -85,12 +98,13 @@ class BudgetedLogRetention:
             if not self._has_warned:
                 _logger.error(
                     "the disk that holds %s has no space for a checkpoint or for further deletes. "
-                    "Rucket is removing old log records, so the index cannot be rebuilt until the "
-                    "next checkpoint. Delete objects or add disk space",
+                    "%s",
                     self._space.root,
+                    _TRIMMING if self._may_trim else _NOT_TRIMMING,
                 )
             self._has_warned = True
-            return None
+            if self._may_trim:
+                return None
         self._has_warned = self._has_warned and bool(usage.missing_bytes)
         # An older checkpoint keeps its log until the checkpoint job has removed it.
         if len(usage.checkpoints) == 1 and not self._space.keeps_fallback(usage):

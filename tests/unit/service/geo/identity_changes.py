@@ -7,10 +7,11 @@ from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_requester
 from rucket.service.sessions.revocation import revoke_user
+from rucket.state.buckets.kept_keys import KEPT_KEY
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
-from rucket.state.credentials.session_kinds import SESSION_KEY, SessionKey
+from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, SESSION_KEY, SessionKey
 from rucket.state.iam.kinds import GROUP_DISABLED
 from rucket.state.rows import find_user
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
@@ -122,4 +123,7 @@ async def _write_entity(site, chance):
     groups = (await Iam(context).ListGroups())["Groups"]
     writes += [GROUP_DISABLED.write(each["GroupId"], chance.random() < 0.5) for each in groups]
     is_recorded = cluster_version(site.index) >= GUARANTEES_VERSION
+    if is_recorded:
+        writes.append(KNOWN_SUBJECT.write("digest", value=True))
+        writes.append(KEPT_KEY.write("bucket", now_ms, "digest"))
     await site.commit(PutEntities, tuple(writes), dependencies={} if is_recorded else None)

@@ -16,9 +16,15 @@ _SHARED_BYTES: Final = 192 * _MIB
 _WORKER_BYTES: Final = 256 * _MIB
 """The least memory with which a worker is started by default."""
 
-_NODE_BYTES_MIN: Final = 100 * _MIB
-_WORKER_BYTES_MIN: Final = 90 * _MIB
-"""What a node and a worker use during parallel transfers, with their smallest buffers."""
+_CODE_BYTES: Final = 96 * _MIB
+"""The modules and libraries that all processes share."""
+
+_NODE_BYTES_MIN: Final = 128 * _MIB
+_WORKER_BYTES_MIN: Final = 96 * _MIB
+"""What a node and a worker use under load, with their smallest buffers and caches."""
+
+_PEER_REGION_BYTES: Final = 192 * _MIB
+"""The largest window of data in transit to another region, with its encoded copies."""
 
 _BUFFER_DIVISOR: Final = 4
 """A worker has separate buffers for clients, for nodes and for regions. Each may take a quarter of
@@ -53,9 +59,11 @@ class MemoryShare(NamedTuple):
 
     worker_count: int
     node_count: int = 1
+    peer_region_count: int = 0
 
     def _worker_bytes(self) -> float:
-        return (read_limits().memory_bytes - self.node_count * _SHARED_BYTES) / self.worker_count
+        shared_bytes = self.node_count * _SHARED_BYTES + self.peer_region_count * _PEER_REGION_BYTES
+        return (read_limits().memory_bytes - shared_bytes) / self.worker_count
 
     def requests_in_flight(self, usual_count: int) -> int:
         """Returns how many requests a worker may serve at once, which is fewer if memory is low."""
@@ -67,7 +75,8 @@ class MemoryShare(NamedTuple):
         return max(_BUFFER_BYTES_MIN, int(min(usual_bytes, share_bytes)) // _MIB * _MIB)
 
     def _needed_bytes(self) -> int:
-        return self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
+        process_bytes = self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
+        return _CODE_BYTES + process_bytes + self.peer_region_count * _PEER_REGION_BYTES
 
     def background_transfers(self, usual_count: int) -> int:
         """Returns how many blobs a node may repair or re-encode at once.

@@ -331,6 +331,13 @@ class ServerSettings(Section):
         node._fit_memory()  # noqa: SLF001
         return node
 
+    def with_peer_regions(self, count: int) -> ServerSettings:
+        """Returns settings whose defaults leave memory for the transfers to other regions."""
+        server = self.model_copy()
+        server._memory_share = self.memory_share._replace(peer_region_count=count)  # noqa: SLF001
+        server._fit_memory()  # noqa: SLF001
+        return server
+
     def _fit_memory(self) -> None:
         fitters = {
             "body_memory_bytes_max": self.memory_share.buffer_bytes,
@@ -667,6 +674,13 @@ class Settings(BaseSettings):
         if self.cluster.is_enabled:
             return "cluster.peers or cluster.discover"
         return "" if self.storage.sync.is_always else "storage.sync"
+
+    @model_validator(mode="after")
+    def _reserve_memory_for_regions(self) -> Self:
+        if self.geo.is_enabled:  # The model is frozen, so `setattr` would fail.
+            server = self.server.with_peer_regions(len(self.geo.regions) - 1)
+            object.__setattr__(self, "server", server)
+        return self
 
     @model_validator(mode="after")
     def _check_geo(self) -> Self:

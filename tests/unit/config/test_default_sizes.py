@@ -7,7 +7,7 @@ import math
 import pytest
 
 from rucket.config import default_sizes
-from rucket.config.settings import ServerSettings
+from rucket.config.settings import ServerSettings, Settings
 from rucket.runtime.container_limits import ContainerLimits
 
 MIB = 1024 * 1024
@@ -63,3 +63,23 @@ def test_a_limit_that_cannot_be_enough_is_described(monkeypatch, node_count, is_
     shortage = default_sizes.MemoryShare(node_count, node_count).describe_shortage()
 
     assert ("is 400 MiB, but this server needs at least" in shortage) == is_short
+
+
+@pytest.mark.parametrize(
+    ("memory_mib", "given", "expected"),
+    [(128, {}, 5), (320, {}, 5), (448, {}, 50), (1024, {}, 100), (320, {"cache_percent": 80}, 80)],
+)
+def test_a_small_container_has_smaller_caches(monkeypatch, memory_mib, given, expected):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, memory_mib * MIB))
+
+    assert ServerSettings(**given).cache_percent == expected
+
+
+def test_each_other_region_raises_the_minimum(monkeypatch):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, 512 * MIB))
+    regions = ["us-east-1=10.0.0.1:9002", "eu-west-1=10.0.0.2:9002", "eu-west-2=10.0.0.3:9002"]
+
+    server = Settings.model_validate({"geo": {"regions": regions, "secret": "s" * 32}}).server
+
+    assert "needs at least 704 MiB" in server.memory_share.describe_shortage()
+    assert (server.cache_percent, server.body_memory_bytes_max) == (5, 16 * MIB)

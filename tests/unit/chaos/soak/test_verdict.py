@@ -65,3 +65,29 @@ def test_the_database_crashes_between_the_restarts_of_nodes():
 def test_one_node_reports_the_garbage_of_a_database_for_all_nodes():
     assert share_garbage([{}, {GARBAGE: 0}]) == [{GARBAGE: 0}] * 2
     assert share_garbage([{}, {}]) == [{}, {}]
+
+
+@pytest.mark.parametrize(
+    ("size_mib", "has_passed"),
+    [
+        (lambda at_s: min(at_s / 15, 200), True),
+        (lambda at_s: 400 if at_s % 60 == 0 else 200, True),
+        (lambda at_s: 200 + 3.9 * at_s / 3600, True),
+        (lambda at_s: 200 + 4.2 * at_s / 3600, False),
+    ],
+    ids=["caches that fill early", "short peaks", "under the limit", "a leak"],
+)
+def test_memory_must_level_off_in_the_second_half(size_mib, has_passed):
+    memory = [(at_s, size_mib(at_s)) for at_s in range(0, 7200, 10)]
+
+    result = judge("Soak", replace(GOOD, memory=memory, levelling_s=7200))
+
+    assert result.verdict.passed == has_passed
+
+
+def test_memory_samples_that_end_early_fail_the_run():
+    memory = [(at_s, 200) for at_s in range(0, 6000, 10)]
+
+    result = judge("Soak", replace(GOOD, memory=memory, levelling_s=7200))
+
+    assert "Growth of memory" in result.verdict.sentence

@@ -14,7 +14,7 @@ from tests.unit.fakes import FakeClock
 
 @pytest.mark.parametrize(
     ("limit_mib", "node_count", "transfer_count"),
-    [(128, 1, 1), (512, 1, 4), (2048, 1, 16), (2048, 4, 4), (math.inf, 4, 16)],
+    [(128, 1, 1), (512, 1, 2), (2048, 1, 16), (2048, 4, 3), (math.inf, 4, 16)],
 )
 def test_a_memory_limit_reduces_concurrent_repairs(
     monkeypatch, limit_mib, node_count, transfer_count

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from rucket.model.records import Hlc, Record, StreamPosition
+from rucket.model.records import Hlc, Record, StreamPosition, VersionName
 
 
 class Dependency(Record, frozen=True):
@@ -14,10 +14,46 @@ class Dependency(Record, frozen=True):
         removal_hlc: The region's last deletion or overwrite in the scope of the grant, or 0.
         position: The region's log position at that time. If its log no longer has this position,
             the region has lost changes.
+        overwrites: The buckets in which the region has overwritten an object that it had not
+            received. Such a write is not a removal yet, so all of the bucket's changes up to the
+            timestamp must arrive. An empty name stands for all buckets.
     """
 
     removal_hlc: Hlc
     position: StreamPosition
+    overwrites: dict[str, Hlc] = msgspec.field(default_factory=dict)
+
+
+class UnsentWrite(Record, frozen=True):
+    """A version that may not have reached all of the regions that take part in a grant."""
+
+    bucket_name: str
+    key: str
+    version: VersionName
+
+
+class UnsentWrites(Record, frozen=True):
+    """The unsent writes in the scope of a grant. A long backlog is not listed completely."""
+
+    writes: tuple[UnsentWrite, ...] = ()
+    is_complete: bool = True
+
+    def __bool__(self) -> bool:
+        return bool(self.writes) or not self.is_complete
+
+
+class DependencyQuery(Record, frozen=True):
+    """The details of a granting region's request for a `Dependency`.
+
+    Attributes:
+        regions: The regions that take part in the grant.
+        unsent: The unsent writes of the other regions, as far as they are known.
+        relay_to: The region that must respond instead, because the sender cannot reach it.
+    """
+
+    regions: tuple[str, ...] = ()
+    unsent: UnsentWrites = UnsentWrites()
+    relay_to: str = ""
 
 
 Dependencies = dict[str, Dependency]

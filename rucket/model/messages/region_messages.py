@@ -39,7 +39,7 @@ from rucket.model.records import (
     User,
     VersionName,
 )
-from rucket.model.setting_requests import Dependency  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.setting_requests import Dependency, DependencyQuery, UnsentWrites  # noqa: TC001 -- msgspec reads annotations
 
 PROTOCOL_VERSION: Final = 1
 PATH: Final = "/regions"
@@ -266,6 +266,7 @@ class Batch(Record, frozen=True):
         is_unordered: set if the batch may overtake the deletions of objects. The receiver then does
             not take the deletion of a bucket from it, because the bucket would reappear.
         confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set only together with `told`.
+        dependency_query: set only together with `removals_in`.
     """
 
     region: str
@@ -281,6 +282,7 @@ class Batch(Record, frozen=True):
     is_unordered: bool = False
     confirmed_hlc: Hlc = 0
     outdated_hlc: Hlc = 0
+    dependency_query: DependencyQuery | None = None
 
 
 @enum.unique
@@ -325,7 +327,7 @@ class BatchResponse(Record, frozen=True):
             batches, and if the receiver's release does not report it.
         pending_grants: the receiver's pending grants after a batch from the restriction lane. This
             is None for other batches, and if the receiver's release does not report it.
-        dependency: the response to `Batch.removals_in`.
+        dependency, unsent: the response to `Batch.removals_in`.
     """
 
     results: tuple[Result, ...]
@@ -333,6 +335,7 @@ class BatchResponse(Record, frozen=True):
     barrier_hlc: Hlc = 0
     pending_grants: PendingSummary | None = None
     dependency: Dependency | None = None
+    unsent: UnsentWrites | None = None
 
 
 class UploadRequest(Record, frozen=True):

@@ -48,7 +48,7 @@ def tombstones_of(
     return {name: tombstone for name, tombstone in found.items() if tombstone is not None}
 
 
-def _possible_alias(bucket: BucketInfo | None, ref: ObjectRef) -> str:
+def possible_alias(bucket: BucketInfo | None, ref: ObjectRef) -> str:
     """Returns the client's version ID, which a region cannot resolve without the version."""
     name = ref.version or NULL_VERSION
     if bucket is None or IMPORT not in bucket.configurations or name == NULL_VERSION:
@@ -58,7 +58,7 @@ def _possible_alias(bucket: BucketInfo | None, ref: ObjectRef) -> str:
 
 def _deleted_imports(snapshot: Snapshot, bucket_name: str, ref: ObjectRef) -> list[VersionName]:
     """Returns the deleted imported versions that had the requested ID."""
-    if not (alias := _possible_alias(find_bucket(snapshot, bucket_name), ref)):
+    if not (alias := possible_alias(find_bucket(snapshot, bucket_name), ref)):
         return []
     start = history_key(bucket_name, ref.key)
     rows = snapshot.scan(Table.TOMBSTONES, start, prefix_end(start), _IMPORTED_TOMBSTONES_MAX)
@@ -75,7 +75,7 @@ def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[
 def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
     """Return an object and its tombstones as a list of changes to send to another region."""
     changes = removals_of(snapshot, bucket, ref)
-    alias = _possible_alias(bucket, ref)
+    alias = possible_alias(bucket, ref)
     name = resolve_version_id(snapshot, bucket, ref.key, alias) if alias else ref.version
     found = find_version(snapshot, bucket.bucket_id, ref.key, name)
     if found is not None:

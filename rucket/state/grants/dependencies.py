@@ -79,15 +79,23 @@ def regions_behind(
 ) -> list[str]:
     """Returns the regions whose removals before a change with dependencies have not arrived."""
     local = joined_region_name(snapshot)
-    needed = {name: each.removal_hlc for name, each in (change.dependencies or {}).items()}
+    needed = dict(change.dependencies or {})
     needed.pop(local, None)
     # A restored region has no progress until a peer has updated its objects.
     behind = [name for name, each in progress.items() if not each.hlc and change.region != local]
-    for name, hlc in needed.items():
+    for name, dependency in needed.items():
+        overwrites = {
+            bucket or scope: hlc
+            for scope, hlc in dependency.overwrites.items()
+            if "" in (scope, bucket) or scope == bucket
+        }
         if name in progress:
-            is_behind = progress[name].removals_hlc(bucket) < hlc
+            is_behind = progress[name].removals_hlc(bucket) < dependency.removal_hlc or any(
+                progress[name].complete_hlc(scope) < hlc for scope, hlc in overwrites.items()
+            )
         else:  # A region that has received nothing from a peer has none of its outdated objects.
             received = stream_position(snapshot, REMOTE_LOG_PREFIX + name)
+            hlc = max([dependency.removal_hlc, *overwrites.values()])
             is_behind = received is not None and received.hlc < hlc
         if is_behind:
             behind.append(name)

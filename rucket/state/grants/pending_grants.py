@@ -55,10 +55,10 @@ class AwaitedChange(Record, frozen=True):
         return is_same_region and self.needs_hlc == earlier.needs_hlc
 
 
-def _removals(change: AwaitedChange) -> dict[str, int] | None:
+def _removals(change: AwaitedChange) -> dict[str, tuple[int, dict[str, int]]] | None:
     if change.dependencies is None:
         return None
-    return {name: each.removal_hlc for name, each in change.dependencies.items()}
+    return {name: (each.removal_hlc, each.overwrites) for name, each in change.dependencies.items()}
 
 
 class RelayedGrant(Record, frozen=True):

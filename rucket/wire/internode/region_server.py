@@ -174,6 +174,8 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
 async def _apply_changes(request: AdmittedRequest) -> Record:
     batch = decode_message(request.body, Batch)
     request.body.clear()  # Many requests wait for the disk at once, so each keeps only one copy.
+    if batch.dependency_query is not None and batch.dependency_query.relay_to:
+        return await _coordinator(request).dependencies.relay(batch)
     return await IncomingChanges(request.context).apply(batch)
 
 

@@ -44,5 +44,9 @@ def test_a_user_is_removed_although_its_permissions_are_still_arriving():
     check(run_seed(5109))
 
 
+def test_a_grant_follows_the_overwrite_of_an_object_in_transit():
+    check(run_seed(40298))
+
+
 def test_activating_a_key_again_ends_all_of_its_conflicts():
     check(run_seed(10056))

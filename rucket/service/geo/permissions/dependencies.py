@@ -10,6 +10,8 @@ from rucket.model.records import StreamPosition
 from rucket.model.setting_requests import Dependency
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.context import GatewayContext
+from rucket.service.geo.permissions.unsent_writes import list_unsent_writes, unnoticed_overwrites
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import MergeEntities
 from rucket.state.job_controls import PAUSED
@@ -19,25 +21,44 @@ from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import Batch
+    from rucket.model.setting_requests import DependencyQuery, UnsentWrites
     from rucket.service.context import ServiceContext
 
 _REQUESTS_PER_COMMAND: Final = 200
 
 
-async def local_dependency(context: ServiceContext, bucket_name: str) -> Dependency:
-    """Returns this region's last removal in a bucket, or in all buckets if the name is empty."""
+async def local_dependency(
+    context: ServiceContext, scope: str, own: UnsentWrites, others: UnsentWrites
+) -> Dependency:
+    """Returns what a grant must follow here in a bucket, or in all buckets if `scope` is empty.
+
+    Args:
+        own, others: The unsent writes of this region, and of the other regions.
+    """
     if context.cluster is not None:
         await context.cluster.read_barrier()
+    overwrites: dict[str, int] = {}
+    if others.writes:
+        region = context.settings.region
+        overwrites = await context.index.query(unnoticed_overwrites, region, others.writes)
+    # A version that has arrived since that query has become part of the last removal.
     with context.index.snapshot() as snapshot:
         position = StreamPosition(*applied_position(snapshot))
-        return Dependency(last_removal_hlc(snapshot, bucket_name), position)
+        if own and not others.is_complete:
+            overwrites = {scope: position.hlc}
+        return Dependency(last_removal_hlc(snapshot, scope), position, overwrites)
 
 
-async def report_dependency(context: ServiceContext, bucket_name: str) -> BatchResponse:
+async def report_dependency(
+    context: ServiceContext, scope: str, query: DependencyQuery
+) -> BatchResponse:
     """Responds to a granting region. A paused region sends nothing, so no grant waits for it."""
-    dependency = await local_dependency(context, bucket_name)
-    is_paused = context.index.read(PAUSED[JobName.REGION_REPLICATION].exists)
-    return BatchResponse((), dependency=None if is_paused else dependency)
+    open_log = context.open_log if isinstance(context, GatewayContext) else None
+    own = await list_unsent_writes(context, open_log, scope, query.regions)
+    dependency = await local_dependency(context, scope, own, query.unsent)
+    if context.index.read(PAUSED[JobName.REGION_REPLICATION].exists):
+        return BatchResponse(())
+    return BatchResponse((), dependency=dependency, unsent=own)
 
 
 async def store_requests(context: ServiceContext, batch: Batch) -> None:

@@ -39,6 +39,7 @@ from rucket.model.messages.region_messages import (
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.objects.encryption import SSE_S3, decode_encryption_record, streams_of
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
+from rucket.model.setting_requests import DependencyQuery
 from rucket.ports.index import Table, read_ahead
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
@@ -134,7 +135,8 @@ class IncomingChanges:
         """
         context = self._context
         if batch.removals_in is not None:
-            return await report_dependency(context, batch.removals_in)
+            query = batch.dependency_query or DependencyQuery()
+            return await report_dependency(context, batch.removals_in, query)
         await store_requests(context, batch)
         await record_relayed_grants(context, batch)
         if batch.order is not None or batch.is_early:

@@ -33,8 +33,10 @@ from rucket.model.messages.region_messages import SentVersion
 from rucket.model.records import Content, VersionName
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
+from rucket.service.geo.key_state import possible_alias
 from rucket.service.geo.moves.move_order import require_replacements
 from rucket.service.geo.requests.expiry_cancellation import confirm_tags_at_home
+from rucket.service.geo.requests.grant_dependencies import GrantDependencies
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.object_fetches import ObjectFetches
@@ -86,6 +88,11 @@ _STILL_REPLICATING: Final = Rejected(
     "This object is still being replicated to this region and cannot be deleted yet. Try again "
     "later.",
 )
+_UNKNOWN_IMPORT: Final = Rejected(
+    ServiceUnavailable.code,
+    "This region has no version with this ID, and cannot fetch it from the other regions at the "
+    "moment. Nothing was deleted. Try again later.",
+)
 
 
 class RegionCoordinator(Commits):
@@ -104,7 +111,8 @@ class RegionCoordinator(Commits):
         self.keys = KeySync(context, outgoing, peers)
         self.fetches = ObjectFetches(context, self.keys)
         self.decisions = HomeRegionWrites(context, self.keys)
-        self._settings = SettingChanges(context, outgoing, peers)
+        self.dependencies = GrantDependencies(context, peers)
+        self._settings = SettingChanges(context, outgoing, peers, self.dependencies)
 
     @override
     async def commit(self, command: Record) -> Record:
@@ -121,9 +129,15 @@ class RegionCoordinator(Commits):
         is_conditional = _is_conditional(command)
         if not is_conditional and not isinstance(command, DeleteObject):
             return await context.commits.commit(command)
-        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        name = command.bucket_name
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, name))
         if bucket is None or bucket.bucket_id != command.bucket_id:
             return await context.commits.commit(command)
+        if isinstance(command, DeleteObject) and possible_alias(bucket, refs_of(command)[0]):
+            version = await self.fetches.resolve_alias(bucket, refs_of(command)[0])
+            if version is None:
+                return _UNKNOWN_IMPORT
+            command = msgspec.structs.replace(command, version=version)
         if is_conditional and placement_of(bucket).consistency == "Global":
             home = self.keys.peers.get(home_of(context.settings, bucket))
             if home is None:
@@ -268,6 +282,8 @@ def coordinator_of(context: ServiceContext) -> RegionCoordinator | None:
 def start_gate(context: GatewayContext) -> None:
     """Makes a gateway refuse clients while its region must catch up."""
     coordinator = coordinator_of(context)
+    if coordinator is not None:  # The coordinator was built before the gateway's context.
+        coordinator.dependencies.open_log = context.open_log
     peers = () if coordinator is None else coordinator.keys.peers.values()
     gate_of(context).start(peers, context.open_log)
 

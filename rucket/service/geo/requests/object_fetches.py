@@ -5,21 +5,24 @@ Unreachable regions are ignored, so that this region stays writable without them
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.records import NULL_VERSION
+from rucket.service.geo.key_state import possible_alias, tombstones_of
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S, StillReplicatingError
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import majority_of, reach_quorum
-from rucket.service.geo.sending.reachability import reachable_peers, responsive_peers
+from rucket.service.geo.sending.reachability import ask_reachable, reachable_peers, responsive_peers
 from rucket.service.region_support import are_guarantees_in_force
 from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.version_aliases import resolve_version_id
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.messages.key_messages import ObjectRef
-    from rucket.model.records import BucketInfo
+    from rucket.model.records import BucketInfo, VersionName
     from rucket.service.context import ServiceContext
     from rucket.service.geo.requests.key_sync import KeySync
     from rucket.service.geo.sending.peers import Peer
@@ -59,6 +62,28 @@ class ObjectFetches:
             peers += [each for each in self._visible_peers(bucket, ref)[0] if each not in peers]
         peers = [each for each in peers if each.name != decider]
         return await self._pull(peers, len(peers), bucket, ref)
+
+    async def resolve_alias(self, bucket: BucketInfo, ref: ObjectRef) -> VersionName | None:
+        """Fetches a version that a client may have named by its ID in the source of an import.
+
+        Returns the version's name, or None if the version may exist in a region that cannot send
+        it. Only the version links that ID to its name, so a tombstone could not delete it later.
+        """
+        context, alias = self._context, possible_alias(bucket, ref)
+        assert ref.version is not None, "an alias is a version ID"
+        if await self._exists(bucket, ref):
+            return ref.version
+        if ref.version.hlc:  # The ID can also be one of Rucket's own IDs.
+            is_certain = await self.fetch_if_missing(bucket, ref)
+        else:
+            peers = self._keys.peers.values()
+            pull = partial(self._keys.pull_if_responsive, bucket_name=bucket.name, refs=[ref])
+            is_certain = len(await ask_reachable(context, peers, pull)) == len(peers)
+        name = await context.index.look_up(resolve_version_id, bucket, ref.key, alias)
+        if is_certain or await self._exists(bucket, ObjectRef(ref.key, name)):
+            return name
+        deleted = await context.index.look_up(tombstones_of, bucket.name, ref)
+        return name if deleted.keys() - {NULL_VERSION, name} else None
 
     async def _exists(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
         place = bucket.bucket_id, ref.key, ref.version

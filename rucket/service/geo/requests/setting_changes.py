@@ -20,8 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.entities import Entity
-from rucket.model.messages.region_messages import Batch, Result
-from rucket.service.geo.permissions.dependencies import local_dependency
+from rucket.model.messages.region_messages import Result
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
 from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.service.region_support import are_guarantees_in_force
@@ -35,9 +34,11 @@ from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUES
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Sequence
 
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import Record
-    from rucket.model.setting_requests import Dependencies, Dependency
+    from rucket.model.setting_requests import Dependencies
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.requests.grant_dependencies import GrantDependencies
     from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.service.geo.sending.peers import Peer
     from rucket.state.changes import Change
@@ -100,8 +101,13 @@ class SettingChanges:
     """Commits the changes to buckets and identities of one gateway process."""
 
     def __init__(
-        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+        self,
+        context: ServiceContext,
+        outgoing: OutgoingChanges,
+        peers: Sequence[Peer],
+        dependencies: GrantDependencies,
     ) -> None:
+        self._dependencies = dependencies
         self._context = context
         self._outgoing = outgoing
         self._peers = peers
@@ -122,7 +128,7 @@ class SettingChanges:
             scope, dependencies = _scope_of_grant(command), {}
             if scope is not None:
                 if scope not in request.dependencies:
-                    request.dependencies[scope] = await self._find_dependencies(scope)
+                    request.dependencies[scope] = await self._dependencies.find(scope)
                 dependencies = request.dependencies[scope]
             region = context.settings.region
             command = msgspec.structs.replace(command, region=region, dependencies=dependencies)
@@ -133,17 +139,6 @@ class SettingChanges:
         if request is not shared or not request.is_open:
             await _finish(request)
         return outcome
-
-    async def _find_dependencies(self, scope: str) -> Dependencies:
-        context = self._context
-        query = Batch(context.settings.region, (), (), removals_in=scope)
-
-        async def ask(peer: Peer) -> Dependency | None:
-            return (await peer.ask(peer.region.send_changes, query)).dependency
-
-        found = await ask_reachable(context, self._peers, ask)
-        found[context.settings.region] = await local_dependency(context, scope)
-        return {name: each for name, each in sorted(found.items()) if each is not None}
 
     async def deliver(self, changes: list[Change]) -> None:
         """Waits until the reachable peers have merged the current rows of some changes."""

@@ -50,8 +50,15 @@ class Region:
         site.gateway = replace(
             site.gateway,
             settings=replace(site.gateway.settings, region=name, other_regions=tuple(others)),
+            open_log=lambda: self,
         )
         self.site, self.name, self.links = site, name, {}
+
+    def read(self, after, last, _size_bytes_max):
+        return self.site._log.entries[after:last]
+
+    def close(self):
+        pass
 
     def bucket(self, name="bucket"):
         return find_bucket(self.site.index, name)

@@ -120,6 +120,19 @@ def restore_offline(server, backup):
     assert rucket(server, "restore", str(backup)).returncode == 0
 
 
+@pytest.mark.slow
+def test_a_restored_region_without_geo_does_not_claim_to_have_caught_up(tmp_path, stack):
+    eu = back_up_region(Regions(tmp_path), tmp_path / "backup", stack)
+    shutil.rmtree(eu.data_dir)
+    del eu.config["geo"]
+    eu.start()
+    assert status_of(eu, "/minio/health/caught-up") == 200
+
+    assert rucket(eu, "restore", str(tmp_path / "backup")).returncode == 0
+
+    assert status_of(eu, "/minio/health/caught-up") == 503
+
+
 def test_a_closed_region_declares_no_peer_away(tmp_path, stack):
     regions = Regions(tmp_path)
     eu, us = regions.servers.values()

@@ -8,13 +8,16 @@ round at a time, at a limited rate, and only while a caller waits.
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import OperatingError
 from rucket.model.messages.region_messages import BARRIER, Batch
+from rucket.service.geo.membership.former_peers import unconfigured_peers
 from rucket.service.geo.progress.watermarks import received_position
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.sessions.shared_work import SharedWork
+from rucket.state.regions.restore_notes import may_rejoin
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -71,9 +74,11 @@ class PeerBarriers:
 
     async def _arrivals(self, age_s_max: float) -> dict[str, bool] | None:
         """Returns the result of a recent round, or None if no such round ends in time."""
-        if not self.peer_names:
-            return {}
         clock = self._context.clock
+        if not self.peer_names:
+            # Without `[geo]`, the data of a region may be arbitrarily old.
+            is_restored = self._context.index.read(partial(may_rejoin, now_ms=clock.wall_ms()))
+            return None if is_restored or unconfigured_peers(self._context) else {}
         called_s = clock.monotonic_s()
         while self._last.started_s <= called_s - age_s_max:
             remaining_s = called_s + WAIT_S_MAX - clock.monotonic_s()

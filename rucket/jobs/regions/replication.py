@@ -51,6 +51,7 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import Batch
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
+from rucket.service.geo.membership.absences import end_inherited_absence
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
 from rucket.service.geo.membership.joining import join_if_new
 from rucket.service.geo.moves.move_order import MoveOrder
@@ -174,6 +175,7 @@ class RegionStream:
         async def replicate() -> StepResult:
             nonlocal has_joined
             has_joined = has_joined or await join_if_new(self._ports.gateway)
+            await end_inherited_absence(self._ports.gateway, self._ports.other.name)
             return await self.step() if has_joined else StepResult(_RETRY_S)
 
         return Job(

@@ -19,6 +19,7 @@ from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.errors import InvalidArgument, InvalidRequest, OperatingError
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import store_notes
+from rucket.service.geo.membership.absences import end_inherited_absence
 from rucket.service.geo.membership.joining import current_closure
 from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX, outdated_note
 from rucket.service.geo.requests.coordination import coordinator_of
@@ -79,6 +80,8 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
             f"{change.region!r} is not one of the other regions in geo.regions of region "
             f"{context.settings.region}. These regions are: {', '.join(peers) or 'none'}."
         )
+    if not change.dry_run:
+        await end_inherited_absence(context, change.region)
     since_ms = context.index.read(lambda snapshot: AWAY.read(snapshot, stream))
     if change.away and since_ms is None:
         await _check_absence(context, peers[change.region])

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -10,7 +11,7 @@ from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED
 from rucket.service.geo.recovery.old_state import IncompleteStateError
-from rucket.state.regions.serving import Reason
+from rucket.state.regions.serving import CLOSURE, Reason
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 from tests.simulation.geo.ways import TasksWithWays, Way
 from tests.simulator.process import Process
@@ -29,7 +30,12 @@ async def set_rule(regions, actions):
     await regions.converge()
 
 
-def cut_off(regions, name):
+async def cut_off(regions, name):
+    indexes = [each.gateway_of_clients().index for each in regions.regions.values()]
+    for _ in range(60):  # A new region that is still catching up declares no peer away.
+        if not any(index.read(CLOSURE.exists) for index in indexes):
+            break
+        await regions.tasks.sleep(0.5)
     regions.links.late_rate = regions.streams.late_rate = 0.0
     regions.isolate(name)
 
@@ -40,6 +46,7 @@ def lifecycle_of_eu(regions):
     peers = [Way(regions.links, "eu", name) for name in home.others]
     tasks = TasksWithWays(Process(home.scheduler, "lifecycle"))
     context = home.gateway_of_clients()
+    context = replace(context, settings=replace(context.settings, started_at_ms=0))
     return LifecyclePass(context, LifecycleMetrics(), 1, regions=peers, region_tasks=tasks)
 
 
@@ -74,7 +81,7 @@ def test_expired_objects_stay_deleted_and_unsent_writes_survive(versioning):
         for key in ("old", "rewritten"):
             await regions.do("eu", f"PUT /logs/{key}", "old")
         await set_rule(regions, EXPIRY)
-        cut_off(regions, "us")
+        await cut_off(regions, "us")
         for key in ("rewritten", "unsent"):
             await regions.do("us", f"PUT /logs/{key}", "new")
         await regions.tasks.sleep(2)
@@ -102,7 +109,7 @@ def test_a_version_is_noncurrent_only_from_its_expiration_and_keeps_its_last_mar
         await regions.do("eu", "PUT /logs?versioning=", VERSIONING.format("Enabled"))
         await regions.do("eu", "PUT /logs/key", "data")
         await set_rule(regions, EXPIRY + NONCURRENT.format(10_000))
-        cut_off(regions, "us")
+        await cut_off(regions, "us")
         await declare(regions)
         await regions.tasks.sleep(11)
         lifecycle = lifecycle_of_eu(regions)
@@ -122,7 +129,7 @@ def test_an_unsent_lock_defeats_an_expiration_in_the_new_home():
         await regions.do("us", "PUT /logs/key", "newer")
         await regions.converge()
         await set_rule(regions, NONCURRENT.format(1000))
-        cut_off(regions, "us")
+        await cut_off(regions, "us")
         hold = "<LegalHold><Status>ON</Status></LegalHold>"
         await regions.do("us", f"PUT /logs/key?legal-hold=&versionId={version}", hold)
 
@@ -144,7 +151,7 @@ def test_only_an_unavailable_peer_can_be_declared_away_and_the_declaration_can_b
         await regions.do("eu", "PUT /logs/key", "data")
         await set_rule(regions, EXPIRY)
         assert [await declare(regions, name) for name in ("us", "eu", "mars")] == [400] * 3
-        cut_off(regions, "us")
+        await cut_off(regions, "us")
 
         assert (await declare(regions, dry_run=True))["away_since_ms"] is None
         assert not has_note(regions, OUTDATED)
@@ -165,7 +172,7 @@ def test_an_absence_does_not_give_a_global_bucket_a_majority():
         await regions.create_bucket("state", "Global")
         await regions.do("eu", "PUT /_geo/buckets/state", '{"home_region": "us"}')
         await regions.converge()
-        cut_off(regions, "eu")
+        await cut_off(regions, "eu")
         await regions.tasks.sleep(10)
 
         await declare(regions, "ap")
@@ -183,7 +190,7 @@ async def remove_rule_without_eu(regions):
     await regions.do("eu", "PUT /logs")
     await regions.do("eu", "PUT /logs/key", "data")
     await set_rule(regions, EXPIRY)
-    cut_off(regions, "us")
+    await cut_off(regions, "us")
     await regions.do("us", "DELETE /logs?lifecycle=")
     await regions.tasks.sleep(2)
 
@@ -199,6 +206,25 @@ def test_a_declaration_from_old_state_does_not_apply_to_a_region_that_responds()
 
         await regions.converge()
         assert await read_everywhere(regions, "/logs/key") == {b"data"}
+
+    run_coordinated(story)
+
+
+def test_a_declaration_from_before_the_start_may_be_a_snapshot_and_must_be_repeated():
+    async def story(regions):
+        await remove_rule_without_eu(regions)
+        assert (await declare(regions))["away_since_ms"]
+        await regions.tasks.sleep(1)
+        regions.regions["eu"].kill_all()
+        await regions.tasks.sleep(20)
+
+        assert not has_note(regions, AWAY)
+        assert has_note(regions, OUTDATED)
+        lifecycle = lifecycle_of_eu(regions)
+        with pytest.raises(IncompleteStateError, match="rucket geo away us"):
+            await lifecycle.run()
+        await declare(regions)
+        assert await lifecycle.run() == 1
 
     run_coordinated(story)
 
@@ -222,8 +248,8 @@ def test_only_the_first_pass_waits_for_an_absent_region_that_drops_packets():
     async def story(regions):
         await regions.do("eu", "PUT /logs")
         await set_rule(regions, EXPIRY)
+        await cut_off(regions, "us")
         regions.links.is_silent = True
-        cut_off(regions, "us")
         await declare(regions)
         lifecycle, scheduler = lifecycle_of_eu(regions), regions.regions["eu"].scheduler
 

@@ -85,6 +85,7 @@ _WITHOUT_BLOB_FILES = (
     "datadir/damaged_metadata.py",
     "daemon/index_repair.py",
     "daemon/machine/metadata_move.py",
+    "datadir/data_directory.py",
     "datadir/disk_adoption.py",
     "recovery/accept_index.py",
     "recovery/database/move_out.py",

@@ -310,6 +310,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             None,
         ),
         (
+            "GET /_admin/v1/cluster-secrets",
+            (
+                "Returns the `state` of a [change of the cluster secret]"
+                "(../guides/cluster.md#rotating-the-peer-key), and the secret IDs of all `nodes`."
+            ),
+            None,
+        ),
+        (
             "GET /_admin/v1/jobs",
             (
                 "Returns the [background jobs](../guides/jobs.md) of all `nodes`, and "

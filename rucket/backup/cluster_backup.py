@@ -6,7 +6,6 @@ rows and can read missing blobs from its peers.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import posixpath
 import time
@@ -18,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.backup.outside_keys import KEYED_TABLES, count_outside_keys, describe_outside_keys
 from rucket.backup.scratch import scratch_directory
+from rucket.backup.store_identity import sealing_key_for, store_id_in
 from rucket.backup.succession import Predecessor, find_predecessor, require_successor
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
@@ -32,6 +32,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
+from rucket.model.rotating_key import accepted_keys, sealing_key_id
 from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
@@ -41,6 +42,7 @@ from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource, is_restoring
 from rucket.service.identity.key_wrapping import count_sealed_keys
+from rucket.service.identity.resealing import successors
 from rucket.state.rows import applied_position
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
@@ -78,7 +80,6 @@ if TYPE_CHECKING:
     from rucket.store.checkpoints.files import CheckpointFile
 
 _PUBLISH_INTERVAL_S: Final = 1.0
-_ID_LENGTH: Final = 16
 
 
 @dataclass(slots=True)
@@ -147,7 +148,7 @@ def open_target(
 
 def store_id_of(sealing_key: bytes) -> str:
     """Returns the ID that identifies a store in its backups. The ID is the same on all nodes."""
-    return hashlib.sha256(b"rucket backups of " + sealing_key).hexdigest()[:_ID_LENGTH]
+    return sealing_key_id(sealing_key)
 
 
 async def back_up_cluster(
@@ -184,13 +185,16 @@ async def back_up_cluster(
             predecessor = await run(find_predecessor, target, existing_backups)
             checkpoint = await run(_dump_index, host, settings, scratch, predecessor)
             sealing_key = context.settings.sealing_key
+            earlier_ids = context.index.read(successors)
+            contained = [] if settings.auth.operator_has_sealing_key else accepted_keys(sealing_key)
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
                 created_ms,
-                store_id_of(sealing_key),
+                await run(store_id_in, target, existing_backups, sealing_key, earlier_ids),
                 checkpoint.position,
                 (),
-                "" if settings.auth.operator_has_sealing_key else sealing_key.hex(),
+                sealing_key.hex() if contained else "",
+                other_sealing_keys=tuple(key.hex() for key in contained[1:]),
             )
             throttle = Throttle(context.clock, host.threads, settings.backup.max_bytes_per_s)
             window = TransferWindow(tasks, context.clock)
@@ -363,9 +367,11 @@ async def restore_rows(
     skip_sealed_keys: bool,
 ) -> RestoreReport:
     """Restores a backup whose rows are in `index`. See `restore_cluster`."""
-    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
-    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
-    skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
+    run, configured = context.tasks.run_blocking, context.settings.sealing_key
+    sealing_key = await run(
+        index.read, lambda rows: sealing_key_for(rows, backup, configured, context.random)
+    )
+    skipped_count = 0 if sealing_key else await run(index.read, count_sealed_keys)
     if skipped_count and not skip_sealed_keys:
         raise ConfigurationError(
             "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
@@ -374,7 +380,7 @@ async def restore_rows(
         )
     # A restore that has skipped keys must not be resumed as a complete restore.
     name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
-    source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
+    source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key)
     restore = Restore(context, source, lambda count: progress("versions", count, None))
     return replace(await restore.run(), skipped_key_count=skipped_count)
 

@@ -22,7 +22,9 @@ from rucket.config.discovery import Ec2Source, HostsSource, parse_source
 from rucket.config.ec2 import Ec2Settings
 from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import (
+    INITIAL_SECRET,
     NO_PEER_KEYS,
+    ActiveSecrets,
     OptionalAddress,
     PeerKeys,
     Section,
@@ -35,7 +37,9 @@ from rucket.model.encoding.bind_address import (
     ports_collide,
 )
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
+from rucket.model.rotating_key import sealing_key_id
 from rucket.net.clients.metadata_addresses import is_metadata_address
+from rucket.net.cluster.member_identity import derive_key
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -85,7 +89,11 @@ class ClusterSettings(Section):
             are added later need not be listed. Leave empty for a standalone server.
         bind: host and port to listen on, if different from the address that peers use.
         secret: shared secret that authenticates the nodes of the cluster. It must have at least 32
-            characters (``openssl rand -hex 32``), be the same on all nodes, and never change.
+            characters (``openssl rand -hex 32``), and be the same on all nodes. Change it with
+            `active_secrets`.
+        active_secrets: secrets that replace `secret`, with at least 32 characters each. A node uses
+            the first secret and accepts all of them. The entry ``initial`` stands for `secret`, or
+            for the secret that Rucket has generated or derived.
         peer_keys: rotatable keys that nodes need in addition to `secret`, with at least 32
             characters each. A node authenticates with the first key and accepts any listed key. The
             entry ``none`` stands for no key.
@@ -171,6 +179,7 @@ class ClusterSettings(Section):
     local_reads: bool = False
     encrypt_bulk_data: bool = True
     tls_only: bool = False
+    active_secrets: ActiveSecrets = (INITIAL_SECRET,)
 
     @field_validator("levels")
     @classmethod
@@ -266,6 +275,23 @@ class ClusterSettings(Section):
     def is_enabled(self) -> bool:
         """Whether this server is a node of a cluster."""
         return bool(self.peers or self.discover)
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """The secrets that a node accepts, starting with the one it uses. Empty without peers."""
+        if self.secret is None:
+            return ()
+        listed = (self.secret if it == INITIAL_SECRET else it for it in self.active_secrets)
+        return tuple(dict.fromkeys(each.get_secret_value() for each in listed))
+
+    def derive_keys(self, purpose: str) -> list[bytes]:
+        """Returns the key for a purpose from each of `secrets`."""
+        return [derive_key(secret, purpose) for secret in self.secrets]
+
+    @property
+    def secret_ids(self) -> tuple[str, ...]:
+        """The public ID of each of `secrets`."""
+        return tuple(map(sealing_key_id, self.derive_keys("sealing")))
 
     @property
     def trusted_network(self) -> bytes:

@@ -23,18 +23,22 @@ from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
 from rucket.config.earlier_drives import holds_earlier_store, other_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
+from rucket.config.section import INITIAL_SECRET, SHARED_SECRET_LENGTH_MIN
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
     SECRET_LENGTH_MIN,
 )
 from rucket.config.sources import load_settings
+from rucket.config.storage import DeviceSettings
 from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
 from rucket.model import layout
 from rucket.model.encoding.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
-from rucket.net.cluster.member_identity import derive_key, derive_secret
+from rucket.model.rotating_key import rotating_key
+from rucket.net.cluster.member_identity import derive_secret
 from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.device_records import OWNER_NAME
 from rucket.validation.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -386,8 +390,10 @@ def _drives_of_urls(
     }
     if given.cluster.secret == SecretStr(_PLACEHOLDER_SECRET):
         root = credentials or (given.auth.access_key, given.auth.secret_key.get_secret_value())
-        storage = given.storage.model_copy(update={"data_dir": node.drives[0]})
-        cluster |= _derived_secrets(root, variables, given.model_copy(update={"storage": storage}))
+        devices = tuple(DeviceSettings(path=path) for path in node.drives[1:])
+        storage = given.storage.model_copy(update={"data_dir": node.drives[0], "devices": devices})
+        settings = given.model_copy(update={"storage": storage})
+        cluster |= _derived_secrets(root, variables, settings, warnings)
     # Nodes on different loopback addresses of one machine may all use the same ports.
     metrics = {"bind": bind.host if bind.is_loopback else None}
     has_one_port = len({each.address.port for each in nodes}) == 1
@@ -400,11 +406,11 @@ def _drives_of_urls(
 
 
 def _derived_secrets(
-    root: tuple[str, str], variables: _Variables, settings: Settings
+    root: tuple[str, str], variables: _Variables, settings: Settings, warnings: list[str]
 ) -> dict[str, object]:
     """Returns the `[cluster]` settings with which the root credentials authenticate the nodes.
 
-    A cluster's secret never changes, so it comes from the first root credentials. Later
+    The initial secret never changes, so it comes from the first root credentials. Later
     credentials become the peer key, so that the first credentials alone no longer admit a node.
     """
     if root[1] in _PUBLIC_PASSWORDS:
@@ -424,19 +430,54 @@ def _derived_secrets(
             "this cluster's first start"
         )
     secret = derive_secret(*first)
+    cluster = settings.cluster.model_copy(update={"secret": SecretStr(secret)})
     if settings.auth.sealing_key is None:
         try:
-            settings.storage.directory.check_sealing_key(derive_key(secret, "sealing"))
+            sealing_key = rotating_key(cluster.derive_keys("sealing"))
+            settings.storage.directory.check_sealing_key(sealing_key)
         except ConfigurationError:
+            if cluster.active_secrets != (INITIAL_SECRET,):
+                raise
             raise ConfigurationError(
                 f"{settings.storage.data_dir} was not created by a cluster with these root "
                 "credentials. If you have changed them, set MINIO_ROOT_USER_OLD and "
                 "MINIO_ROOT_PASSWORD_OLD on all nodes to the credentials of the cluster's first "
-                "start. If the cluster had a cluster.secret, restore that setting. For the data "
-                "of a single server, see 'Converting a single server to a cluster' in "
-                "docs/guides/cluster.md"
+                "start. If the cluster had a cluster.secret or cluster.active_secrets, restore "
+                "that setting. For the data of a single server, see 'Converting a single "
+                "server to a cluster' in docs/guides/cluster.md"
             ) from None
+    if INITIAL_SECRET in cluster.active_secrets:
+        _check_password_length(first[1], settings, warnings)
     return {"secret": secret, "peer_keys": None if first == root else [derive_secret(*root)]}
+
+
+def _check_password_length(password: str, settings: Settings, warnings: list[str]) -> None:
+    """Holds a password that serves as the cluster secret to the same length as that secret.
+
+    Every node shows its certificate to whoever connects, and the certificate confirms a guess.
+    """
+    if len(password) >= SHARED_SECRET_LENGTH_MIN:
+        return
+    risk = (
+        "cluster secret is derived from a root password with fewer than "
+        f"{SHARED_SECRET_LENGTH_MIN} characters, so anyone who reaches the cluster ports could "
+        "guess that password offline"
+    )
+    is_confirmed = "active_secrets" in settings.cluster.model_fields_set
+    if not is_confirmed and not _has_node_data(settings):
+        raise ConfigurationError(
+            f"the {risk}. For a new cluster, set RUCKET__CLUSTER__SECRET to the same result of "
+            "`openssl rand -hex 32` on all nodes. To join an existing cluster, or to accept the "
+            """risk, set RUCKET__CLUSTER__ACTIVE_SECRETS='["initial"]'"""
+        )
+    warnings.append(f"The {risk}. See 'Changing the secret' in docs/guides/cluster.md.")
+
+
+def _has_node_data(settings: Settings) -> bool:
+    """Returns whether a node has used any of the drives. The others may have been replaced."""
+    storage = settings.storage
+    files = [storage.data_dir / "rucket.json", *(it.path / OWNER_NAME for it in storage.devices)]
+    return any(map(os.path.lexists, files))
 
 
 def _node_storage(directories: Sequence[Path]) -> Values:

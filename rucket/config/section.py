@@ -11,7 +11,7 @@ from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import NO_PEER_KEY
 from rucket.validation.units import parse_quantity
 
-_SECRET_LENGTH_MIN: Final = 32
+SHARED_SECRET_LENGTH_MIN: Final = 32
 _PEER_KEY_COUNT_MAX: Final = 4
 
 
@@ -33,10 +33,10 @@ class Section(BaseModel):
 
 
 def _check_length(secret: SecretStr) -> SecretStr:
-    if len(secret) < _SECRET_LENGTH_MIN:
+    if len(secret) < SHARED_SECRET_LENGTH_MIN:
         raise ValueError(
-            f"the secret has {len(secret)} characters, but needs at least {_SECRET_LENGTH_MIN}. "
-            "Generate a secret with `openssl rand -hex 32`"
+            f"the secret has {len(secret)} characters, but needs at least "
+            f"{SHARED_SECRET_LENGTH_MIN}. Generate a secret with `openssl rand -hex 32`"
         )
     return secret
 
@@ -52,10 +52,10 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
             "remove the setting"
         )
     for number, key in enumerate(keys, 1):
-        if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
+        if len(key) < SHARED_SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
             raise ValueError(
                 f"key {number} has {len(key)} characters, which is too short. Use at least "
-                f'{_SECRET_LENGTH_MIN} characters, or the special value "{NO_PEER_KEY}". '
+                f'{SHARED_SECRET_LENGTH_MIN} characters, or the special value "{NO_PEER_KEY}". '
                 "Generate a key with `openssl rand -hex 32`"
             )
     return keys
@@ -63,6 +63,21 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
 
 PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
 """Peer authentication keys, which can be rotated without downtime."""
+
+INITIAL_SECRET: Final = SecretStr("initial")
+"""The entry of `cluster.active_secrets` that stands for `cluster.secret`."""
+
+
+def _check_active_secrets(secrets: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
+    if not 1 <= len(secrets) <= _PEER_KEY_COUNT_MAX:
+        raise ValueError(
+            f"{len(secrets)} secrets are configured. Specify 1 to {_PEER_KEY_COUNT_MAX} secrets"
+        )
+    return tuple(each if each == INITIAL_SECRET else _check_length(each) for each in secrets)
+
+
+ActiveSecrets = Annotated[tuple[SecretStr, ...], AfterValidator(_check_active_secrets)]
+"""The cluster secrets that a node accepts, starting with the secret that it uses."""
 
 NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
 

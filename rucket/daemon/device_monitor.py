@@ -12,7 +12,6 @@ from rucket.devices.recovery import DeviceRecovery, Presence
 from rucket.devices.rejoining import DeviceOwnership
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import DeviceUnavailableError, OperatingError, StorageFullError
-from rucket.net.cluster.member_identity import derive_key
 from rucket.ports.tasks import next_poll
 
 if TYPE_CHECKING:
@@ -32,13 +31,14 @@ def member_of(settings: Settings) -> ClusterMember | None:
     cluster = settings.cluster
     if not cluster.is_enabled or cluster.secret is None:
         return None
-    key = derive_key(cluster.secret.get_secret_value(), "devices")
-    fingerprint = hashlib.sha256(key).hexdigest()[:32]
+    keys = cluster.derive_keys("devices")
+    fingerprint, *others = (hashlib.sha256(key).hexdigest()[:32] for key in keys)
     return ClusterMember(
         cluster.node_id,
         fingerprint,
         uses_raft=not settings.database.is_enabled,
         adopts_disks=not settings.is_one_machine,
+        other_clusters=tuple(others),
     )
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.database.completeness import require_complete
 from rucket.database.history import require_active
 from rucket.model.errors import ConfigurationError
+from rucket.model.rotating_key import accepted_keys
 from rucket.ports.database import DATABASE_FORMAT_VERSION, Mark, Status
 from rucket.store.small_documents import DocumentFormat
 
@@ -94,9 +95,10 @@ def join_database(database: Database, owner: bytes, random: Random, *, has_blobs
 
 def require_owner(head: Head, owner: bytes) -> None:
     """Raises ConfigurationError if a cluster with another secret created the tables."""
-    if head.owner != owner:
+    if head.owner not in accepted_keys(owner):
         raise ConfigurationError(
             "the tables at database.url belong to another cluster, which has a different "
             "cluster.secret. Give each cluster its own database or schema. If that cluster has "
-            "been deleted, drop its tables"
+            "been deleted, drop its tables. If you are changing the secret, list both secrets in "
+            "cluster.active_secrets"
         )

@@ -5,6 +5,7 @@
     LOCK                 locked by the supervisor of the server that uses the directory
     rucket.json          format_version, node ID, creation time and a checksum
     keys/sealing.key     the 32-byte key that encrypts secrets, unless one is configured
+    keys/rotation.json   the sealing keys of all secrets, while the cluster secret is being changed
     keys/encryption.json the IDs of the master keys that objects may be encrypted under
     database.json        the database that stores the metadata, instead of wal/ and checkpoints/
     wal/                 the write-ahead log
@@ -42,7 +43,7 @@ import logging
 import posixpath
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model import layout
 from rucket.model.encoding.crc32c import crc32c
@@ -54,10 +55,16 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.formats import unknown_format
+from rucket.model.rotating_key import accepted_keys, rotating_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.device_preparation import DevicePaths
 from rucket.store.empty_directories import list_content
-from rucket.store.small_documents import create_small_file, read_small_file, replace_small_file
+from rucket.store.small_documents import (
+    DocumentFormat,
+    create_small_file,
+    read_small_file,
+    replace_small_file,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -115,6 +122,28 @@ def _encode(identity: NodeIdentity) -> bytes:
     return json.dumps({**fields, "check": _checksum(fields)}, indent=2).encode() + b"\n"
 
 
+class _Rotation(NamedTuple):
+    """The content of ``keys/rotation.json``.
+
+    Attributes:
+        keys: the keys of the node's last start, beginning with the key that it encrypts with.
+        used: the keys that the node has encrypted with since ``keys/sealing.key`` was written.
+    """
+
+    keys: tuple[bytes, ...] = ()
+    used: tuple[bytes, ...] = ()
+
+
+_ROTATION: Final = DocumentFormat[_Rotation](
+    1,
+    "rotation",
+    lambda rotation: {name: [it.hex() for it in keys] for name, keys in rotation._asdict().items()},
+    lambda content: _Rotation(
+        *(tuple(map(bytes.fromhex, content[it])) for it in _Rotation._fields)
+    ),
+)
+
+
 class DataDirectory:
     """Defines the paths under `root` and manages the identity and sealing key files."""
 
@@ -154,6 +183,7 @@ class DataDirectory:
         self.node_socket = posixpath.join(root, "run", "node.sock")
         self._identity = posixpath.join(root, "rucket.json")
         self._sealing_key = posixpath.join(root, "keys", "sealing.key")
+        self._rotation = posixpath.join(root, "keys", "rotation.json")
 
     @property
     def disk(self) -> Disk:
@@ -275,46 +305,90 @@ class DataDirectory:
             ConfigurationError, CorruptionError: see `ensure_sealing_key`.
         """
         with suppress(FileNotFoundError):
-            self._check_key_matches(self.read_sealing_key(), shared)
+            self._check_key_matches(self._read_key_file(), shared)
 
     def ensure_sealing_key(self, random: Random, shared: bytes | None = None) -> bytes:
         """Returns the directory's sealing key, creating it if necessary.
 
         Args:
-            shared: the key that all nodes share, if this node is in a cluster.
+            shared: the key that all nodes share, if this node is in a cluster. The directory also
+                records its `accepted_keys`, so that offline tools can decrypt every secret.
 
         Raises:
             ConfigurationError: the stored key differs from the cluster's key.
             CorruptionError: the key file has the wrong size.
         """
         try:
-            key = self.read_sealing_key()
+            key = self._read_key_file()
         except FileNotFoundError:
             key = shared or random.token_bytes(SEALING_KEY_SIZE_BYTES)
             create_small_file(self._disk, self._sealing_key, key)
         else:
             self._sync_directory_entry(self._sealing_key)
         self._check_key_matches(key, shared)
-        return key
+        if shared is not None:
+            self._record_rotation(accepted_keys(shared))
+        return self.read_sealing_key()
+
+    def _record_rotation(self, keys: tuple[bytes, ...]) -> None:
+        stored = self._read_rotation()
+        if len(keys) > 1:
+            used = tuple(dict.fromkeys((*stored.used, keys[0])))
+            _ROTATION.write(self._disk, self._rotation, _Rotation(keys, used))
+        elif stored.keys:
+            self._disk.remove(self._rotation)
+            self._sync_directory_entry(self._rotation)
+
+    def _read_rotation(self) -> _Rotation:
+        try:
+            return _ROTATION.read(self._disk, self._rotation)
+        except FileNotFoundError:
+            return _Rotation()
+
+    def needs_other_sealing_keys(self) -> bool:
+        """Returns whether the node refuses to start with only the key that it encrypts with."""
+        keys, used = self._read_rotation()
+        return bool(keys) and {self._read_key_file(), *used} != {keys[0]}
+
+    def release_other_sealing_keys(self) -> None:
+        """Lets the node start without its other keys. No stored secret may need them any longer."""
+        if self.needs_other_sealing_keys():
+            keys = self._read_rotation().keys
+            replace_small_file(self._disk, self._sealing_key, keys[0])
+            _ROTATION.write(self._disk, self._rotation, _Rotation(keys, keys[:1]))
 
     def _check_key_matches(self, key: bytes, shared: bytes | None) -> None:
-        if shared is not None and key != shared:
+        if shared is None:
+            return
+        rotation = self._read_rotation()
+        if rotation.keys and not {key, *rotation.used} <= {*accepted_keys(shared)}:
+            raise ConfigurationError(
+                "the change of the cluster secret is not complete, so stored keys may still need a "
+                "secret that this node no longer has. Restore the previous value of "
+                "cluster.active_secrets, and keep it until `rucket admin cluster-secret status` "
+                "reports that the other secrets can be removed"
+            )
+        if key not in accepted_keys(shared):
             raise ConfigurationError(
                 f"this node's sealing key ({self._sealing_key}) does not match the cluster's key. "
                 "By default, the key is derived from cluster.secret, so check that all nodes "
-                "have the same secret. If this node used to be a standalone server, the cluster "
+                "have the same secret. To change the secret, list both secrets in "
+                "cluster.active_secrets. If this node used to be a standalone server, the cluster "
                 f"must adopt its key: run `xxd -p -c 32 {self._sealing_key}`, and set "
                 "auth.sealing_key to the result on all nodes. If the node has no data, use a new "
                 "data_dir instead"
             )
 
     def read_sealing_key(self) -> bytes:
-        """Reads the directory's sealing key.
+        """Reads the directory's sealing key, which has `accepted_keys` while the secret changes.
 
         Raises:
             FileNotFoundError: the key has not been created.
             CorruptionError: the key file has the wrong size.
         """
+        return rotating_key(self._read_rotation().keys or [self._read_key_file()])
+
+    def _read_key_file(self) -> bytes:
         key = read_small_file(self._disk, self._sealing_key)
         if len(key) != SEALING_KEY_SIZE_BYTES:
             raise CorruptionError(

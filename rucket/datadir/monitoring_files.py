@@ -42,6 +42,7 @@ class MonitoringFiles:
     def __init__(self, directory: DataDirectory, clock: Clock) -> None:
         history = posixpath.join(directory.root, "state", "history")
         self._clock = clock
+        self._directory = directory
         self._report = repair_work_file(directory)
         self.run_directory = posixpath.join(directory.root, DIRECTORY)
         self.status = RunFile(f"{self.run_directory}/status.json", NodeStatus, NodeStatus())
@@ -63,6 +64,8 @@ class MonitoringFiles:
                 if status.sampled_ms:
                     age_ms = max(0, self._clock.wall_ms() - status.sampled_ms)
                     status = msgspec.structs.replace(status, age_ms=age_ms)
+                if status.secret_ids[1:] and self._directory.needs_other_sealing_keys():
+                    status = msgspec.structs.replace(status, needs_other_secrets=True)
                 report = self._report.read()
                 status = msgspec.structs.replace(status, gaps=report.gaps)
                 if report.work.missing_blobs or report.progress.remaining_bytes:

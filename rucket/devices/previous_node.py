@@ -40,12 +40,14 @@ class ClusterMember:
         cluster: a fingerprint of `cluster.secret`.
         uses_raft: False if the metadata is in a database.
         adopts_disks: False for a node of one machine, whose supervisor adopts new disks.
+        other_clusters: the fingerprints of the other secrets that the node accepts.
     """
 
     name: str
     cluster: str
     uses_raft: bool = True
     adopts_disks: bool = True
+    other_clusters: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +133,7 @@ def _removed(device: KnownDevice) -> KnownDevice:
 
 
 def _require_owner(path: str, owner: OwnerRecord, member: ClusterMember) -> None:
-    if owner.cluster != member.cluster:
+    if owner.cluster not in (member.cluster, *member.other_clusters):
         raise DataDirectoryError(
             f"the device {path} belongs to another cluster, which has a different cluster.secret. "
             "Mount this node's device or an empty disk at that path. If you have changed the "

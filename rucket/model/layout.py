@@ -119,7 +119,7 @@ METADATA: Final = Layout(
 )
 """The entries of a data directory that a repair or a move can set aside."""
 
-KEYS: Final = Layout(r"sealing\.key|encryption\.json")
+KEYS: Final = Layout(r"sealing\.key|(?:encryption|rotation)\.json")
 LOG_CURSORS: Final = Layout(r"(?:copies|events)\.json")
 ACCESS_LOGS: Final = Layout(f"[0-9]{{15}}-{_hex(16)}")
 BUCKET_SIZES: Final = Layout(r"[0-9]+\.v1")

@@ -28,6 +28,7 @@ _SECRET_NAMES: Final = (
     "master_key",
     "previous_keys",
     "peer_keys",
+    "active_secrets",
     "private_key",
 )
 _SECRET_PARAMETERS: Final = (

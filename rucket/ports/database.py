@@ -198,6 +198,10 @@ class Database(DatabaseReader, Protocol):
         """Raises the format to at least `version`, which locks out earlier releases."""
         ...
 
+    def replace_owner(self, seen: bytes, owner: bytes) -> None:
+        """Sets `Head.owner` if its value is `seen`."""
+        ...
+
     def confirm(self) -> Mark:
         """Commits without changing anything, and returns the mark that this commit includes.
 

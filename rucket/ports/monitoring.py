@@ -171,6 +171,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
         disks: the disks of the devices that respond. Empty for an earlier release.
         gaps: see `rucket.ports.cluster.NodeReport`.
         encrypts_bulk_data: the node's setting ``cluster.encrypt_bulk_data``.
+        secret_ids: the cluster secrets that the node accepts, starting with the one that it uses.
+        needs_other_secrets: whether the node would refuse to start with only its first secret.
     """
 
     version: str = ""
@@ -191,6 +193,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     disks: tuple[DiskView, ...] = ()
     gaps: RepairGaps | None = None
     encrypts_bulk_data: bool = True
+    secret_ids: tuple[str, ...] = ()
+    needs_other_secrets: bool = False
 
 
 class Monitoring(Protocol):

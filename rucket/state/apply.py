@@ -67,6 +67,7 @@ from rucket.state.commands import (
     PutUser,
     RaiseClusterVersion,
     RenameObject,
+    ResealSecrets,
     RewrapConflict,
     RewrapDataKey,
     SetEventsAside,
@@ -94,6 +95,7 @@ from rucket.state.rules import (
     import_rules,
     multipart_rules,
     object_rules,
+    resealing,
     stream_rules,
     user_commands,
     user_conversion,
@@ -171,7 +173,8 @@ def apply_entries(
 
 def _update_derived_rows(command: Command, entry: LogEntry, rows: BatchedRows) -> None:
     """Updates the rows that depend on what a command has written to the watched tables."""
-    update_pending_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
+    if not isinstance(command, ResealSecrets):  # It must not override the earlier state of a key.
+        update_pending_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
     advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
     rows.watched_writes.clear()
     rows.replaced_watched.clear()
@@ -259,6 +262,8 @@ def apply_command(
             return encryption_rules.rewrap_data_key(command, hlc, transaction)
         case RewrapConflict():
             return encryption_rules.rewrap_conflict(command, hlc, transaction)
+        case ResealSecrets():
+            return resealing.reseal_secrets(command, hlc, transaction)
         case DeclareMasterKeys():
             return encryption_rules.declare_master_keys(command, hlc, transaction)
         case CountMasterKeyUsage():

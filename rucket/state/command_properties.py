@@ -92,6 +92,7 @@ _ROWS: Final[dict[type[Record], tuple[FullDisk, bool, bool, bool, bool, bool, bo
     c.MoveExtent:              (_ACCEPT,  False,  False,  False,  False,  False,  False),
     c.RewrapDataKey:           (_ACCEPT,  False,  False,  False,  False,  True,   False),
     c.RewrapConflict:          (_ACCEPT,  False,  False,  False,  False,  False,  False),
+    c.ResealSecrets:           (_ACCEPT,  False,  False,  False,  False,  False,  False),
     c.DeclareMasterKeys:       (_ACCEPT,  False,  False,  False,  False,  False,  False),
     c.CountMasterKeyUsage:     (_ACCEPT,  False,  False,  False,  False,  False,  False),
     c.ForgetGarbage:           (_ACCEPT,  False,  False,  False,  False,  True,   False),

@@ -898,6 +898,22 @@ class RewrapConflict(Record, frozen=True, tag=47):
     record: bytes
 
 
+class ResealedSecret(Record, frozen=True):
+    """Two encryptions of the secret of an access key, or of an entity of `entity_kind`."""
+
+    key_id: str
+    expected: bytes
+    sealed: bytes
+    entity_kind: int | None = None
+
+
+class ResealSecrets(Record, frozen=True, tag=55):
+    """Replaces the encrypted secrets that have the expected value. Requires cluster version 9."""
+
+    commit_id: Id
+    secrets: tuple[ResealedSecret, ...]
+
+
 Command = (
     CreateBucket
     | DeleteBucket
@@ -915,6 +931,7 @@ Command = (
     | AbandonBlobs
     | RewrapDataKey
     | RewrapConflict
+    | ResealSecrets
     | DeclareMasterKeys
     | CountMasterKeyUsage
     | PutBucketConfiguration

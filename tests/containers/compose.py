@@ -29,7 +29,11 @@ def compose_up(name: str, **variables: str) -> Iterator[Callable[..., object]]:
     """Yields a function that runs another Compose command on the project."""
     project = f"rucket-{name}-{os.getpid()}"
     command = [*_compose(), "-p", project, "-f", str(EXAMPLES / f"{name}.yaml")]
-    environment = {**os.environ, "RUCKET_SECRET_KEY": "a-secret-for-tests", **variables}
+    environment = {
+        **os.environ,
+        "RUCKET_SECRET_KEY": "a-root-password-of-32-characters",
+        **variables,
+    }
     try:
         subprocess.run([*command, "up", "-d"], env=environment, check=True)
         yield lambda *words: subprocess.run([*command, *words], env=environment, check=True)
@@ -42,7 +46,7 @@ def client_at(port: int) -> Any:
         "s3",
         endpoint_url=f"http://127.0.0.1:{port}",
         aws_access_key_id="admin",
-        aws_secret_access_key="a-secret-for-tests",
+        aws_secret_access_key="a-root-password-of-32-characters",
         region_name="us-east-1",
     )
 

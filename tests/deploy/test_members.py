@@ -22,6 +22,7 @@ from tests.deploy.project import (
     region_of_three,
     s3_client,
 )
+from tests.support.forked_rucket import run_rucket
 from tests.support.server import free_ports
 
 NAMES = ("home-1", "home-2", "home-3")
@@ -221,6 +222,37 @@ def test_new_settings_interrupt_nobody(project: Project) -> None:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket="photos")
         keys = {item["Key"] for page in pages for item in page.get("Contents", [])}
         assert set(written) <= keys
+
+
+@pytest.mark.long
+def test_the_cluster_secret_is_changed_while_clients_write(project: Project) -> None:
+    home = region_of_three("home", buckets=[{"name": "photos", "force_destroy": True}])
+    secret = "fedcba9876543210" * 2
+
+    def up(*secrets: str) -> str:
+        home["settings"]["cluster"] = {"active_secrets": list(secrets)}
+        project.declare({"data": "delete", "regions": [home]})
+        if secret in secrets:
+            setting = "rucket:topology.regions[0].settings.cluster.active_secrets"
+            path = f"{setting}[{secrets.index(secret)}]"
+            project.pulumi("config", "set", "--secret", "--path", path, secret)
+        return project.run("up").all
+
+    def await_state(state: str) -> None:
+        config = project.node_directory("home", home["nodes"][0]["name"]) / "rucket.toml"
+        command = "admin", "cluster-secret", "status", "-c", str(config)
+        wait_until(
+            lambda: f"\n{state}:" in run_rucket(*command).stdout, timeout_s=120, description=state
+        )
+
+    output = up("initial")
+    with _writing(_clients(project)):
+        output += up("initial", secret) + up(secret, "initial")
+        await_state("removable")
+        output += up(secret)
+        await_state("complete")
+
+    assert secret not in output
 
 
 @pytest.mark.long

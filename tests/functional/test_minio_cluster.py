@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _HOSTS = ("127.0.71.1", "127.0.71.2", "127.0.71.3")
+_FIRST, _NEW, _OTHER = (
+    f"the-{it}-root-password-of-this-cluster" for it in ("first", "new", "other")
+)
 
 
 def _stop(server: ForkedRucket) -> None:
@@ -111,19 +114,17 @@ def test_the_nodes_form_a_cluster_that_survives_a_new_root_password_and_is_backe
 ) -> None:
     monkeypatch.setenv("no_proxy", ",".join(_HOSTS))
     (port,), body = free_ports(1), os.urandom(2 << 20)
-    with _running(tmp_path, port, "first-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+    with _running(tmp_path, port, _FIRST, MINIO_DEFAULT_BUCKETS="photos") as clients:
         clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
         clients[0].put_object(Bucket="photos", Key="cat", Body=body)
-        _run_on_node(tmp_path, port, "first-password", "backup", str(tmp_path / "backup"))
+        _run_on_node(tmp_path, port, _FIRST, "backup", str(tmp_path / "backup"))
 
-    with _running(
-        tmp_path, port, "new-password", MINIO_ROOT_PASSWORD_OLD="first-password"
-    ) as clients:
+    with _running(tmp_path, port, _NEW, MINIO_ROOT_PASSWORD_OLD=_FIRST) as clients:
         assert clients[2].get_object(Bucket="photos", Key="cat")["Body"].read() == body
 
     (other := tmp_path / "other").mkdir()
-    with _running(other, port, "other-password") as clients:
-        _run_on_node(other, port, "other-password", "restore", str(tmp_path / "backup"))
+    with _running(other, port, _OTHER) as clients:
+        _run_on_node(other, port, _OTHER, "restore", str(tmp_path / "backup"))
         assert clients[0].get_object(Bucket="photos", Key="cat")["Body"].read() == body
 
 
@@ -132,13 +133,13 @@ def test_the_nodes_keep_their_names_when_their_urls_change(tmp_path, monkeypatch
     moved = ("127.0.72.30", "127.0.72.4", "127.0.72.9")
     monkeypatch.setenv("no_proxy", ",".join(_HOSTS + moved))
     (port,), body = free_ports(1), os.urandom(2 << 20)
-    with _running(tmp_path, port, "a-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+    with _running(tmp_path, port, _FIRST, MINIO_DEFAULT_BUCKETS="photos") as clients:
         clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
         clients[0].put_object(Bucket="photos", Key="cat", Body=body)
 
     shifted, swapped = (*moved[1:], _HOSTS[0]), (_HOSTS[1], _HOSTS[0], _HOSTS[2])
     for hosts, order in ((moved, (1, 2, 0)), (shifted, (0, 1, 2)), (swapped, (1, 0, 2))):
-        with _running(tmp_path, port, "a-password", hosts, order) as clients:
+        with _running(tmp_path, port, _FIRST, hosts, order) as clients:
             for client in clients:
                 assert client.get_object(Bucket="photos", Key="cat")["Body"].read() == body
 
@@ -149,7 +150,7 @@ def test_a_moved_node_that_has_lost_files_rejoins_although_it_starts_first(tmp_p
     monkeypatch.setenv("no_proxy", ",".join(_HOSTS + moved))
     (port,), body = free_ports(1), os.urandom(2 << 20)
     registry = MemberRegistry(OsDisk(), str(_registry(tmp_path)))
-    with _running(tmp_path, port, "a-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+    with _running(tmp_path, port, _FIRST, MINIO_DEFAULT_BUCKETS="photos") as clients:
         clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
         clients[0].put_object(Bucket="photos", Key="cat", Body=body)
         wait_until((tmp_path / _HOSTS[0] / "data2/owner.json").exists, "the drive has its owner")
@@ -157,7 +158,7 @@ def test_a_moved_node_that_has_lost_files_rejoins_although_it_starts_first(tmp_p
 
     for lose in (_registry(tmp_path).unlink, lambda: shutil.rmtree(_registry(tmp_path).parents[1])):
         lose()
-        with _running(tmp_path, port, "a-password", moved, has_head_start=True) as clients:
+        with _running(tmp_path, port, _FIRST, moved, has_head_start=True) as clients:
             wait_until(lambda: registry.read().keys() == names, "the names are correct", 60)
             assert clients[0].get_object(Bucket="photos", Key="cat")["Body"].read() == body
 
@@ -166,10 +167,10 @@ def test_a_moved_node_that_has_lost_files_rejoins_although_it_starts_first(tmp_p
 def test_a_copy_of_a_running_node_is_refused(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("no_proxy", ",".join(_HOSTS))
     (port,), host = free_ports(1), "127.0.71.4"
-    with _running(tmp_path, port, "a-password"):
+    with _running(tmp_path, port, _FIRST):
         shutil.copytree(_registry(tmp_path).parent, tmp_path / "copy/state")
         urls = [*_urls(tmp_path), f"http://{host}{tmp_path}/copy"]
-        variables = _variables(tmp_path, "a-password")
+        variables = _variables(tmp_path, _FIRST)
         result = run_rucket(
             "server", "--address", f"{host}:{port}", *urls, environment=variables, cwd=tmp_path
         )

@@ -44,6 +44,7 @@ from rucket.service.geo.progress.stream_notes import (
 )
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
+from rucket.service.identity import resealing
 from rucket.service.region_support import (
     PEER_VERSION,
     regions_without_guarantees,
@@ -548,5 +549,11 @@ KINDS_OF_NOTES = (
                 r.index, "backup", replication.scope(7, "a/1"), 9
             )
         ],
+    ),
+    Kind(
+        "cluster-secrets",
+        "s",
+        lambda r: resealing.SUCCESSOR["0a"].store(r.index, "0b"),
+        lambda r: resealing.successors(r.index),
     ),
 )

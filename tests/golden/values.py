@@ -128,6 +128,8 @@ from rucket.state.commands import (
     PutUser,
     RaiseClusterVersion,
     RenameObject,
+    ResealedSecret,
+    ResealSecrets,
     RewrapConflict,
     RewrapDataKey,
     SetAsideEvent,
@@ -328,6 +330,7 @@ COMMANDS: list[Command] = [
     RewrapConflict(ID, b"row", b"expected", b"record"),
     ChangeImport(ID, 7, "bucket", "begin", "https://old.example.com/bucket", "pass", "eu"),
     ChangeImportedVersion(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), "pass", None, 1),
+    ResealSecrets(ID, (ResealedSecret("A", b"old", b"new"), ResealedSecret("K", b"o", b"n", 70))),
 ]
 
 OUTCOMES: list[Outcome] = [

@@ -115,6 +115,9 @@ class MemoryDatabase(Database):
     def raise_format(self, version):
         self._update(self.head.format_version < version, format_version=version)
 
+    def replace_owner(self, seen, owner):
+        self._update(self.head.owner == seen, owner=owner)
+
     def confirm(self):
         return self.head.mark
 

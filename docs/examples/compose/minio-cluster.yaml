@@ -9,7 +9,7 @@ x-node: &node
   command: server --console-address ":9001" http://minio{1...4}/data{1...2}
   environment:
     MINIO_ROOT_USER: admin
-    MINIO_ROOT_PASSWORD: ${RUCKET_SECRET_KEY:?choose a password}
+    MINIO_ROOT_PASSWORD: ${RUCKET_SECRET_KEY:?choose a random password of 32 or more characters}
   healthcheck:
     test: ["CMD", "mc", "ready", "local"]
     interval: 10s

@@ -27,7 +27,7 @@ DATA_DIRECTORY = "/var/lib/rucket"
 
 SECRET_SETTINGS = (
     *("master_key", "previous_keys", "kms_keys", "token", "sealing_key", "secret", "secret_key"),
-    *("peer_keys", "auth_token", "password"),
+    *("peer_keys", "active_secrets", "auth_token", "password"),
     "headers",  # tracing headers carry credentials
     "url",  # the URL in `events` may contain a token
 )

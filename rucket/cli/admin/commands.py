@@ -6,6 +6,7 @@ from typing import Final
 
 from rucket.cli.admin import (
     buckets,
+    cluster_secrets,
     devices,
     events,
     jobs,
@@ -57,4 +58,5 @@ app.add_typer(devices.app)
 app.add_typer(jobs.app)
 app.add_typer(events.app)
 app.add_typer(master_keys.app)
+app.add_typer(cluster_secrets.app)
 app.add_typer(monitoring.app)

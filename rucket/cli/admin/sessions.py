@@ -50,11 +50,20 @@ def revoke(
     ] = None,
     *,
     common: CommonOptions,
+    revokes_all: Annotated[
+        bool,
+        typer.Option(
+            "--all",
+            help="Revoke all sessions and share links, and replace the keys of their tokens.",
+        ),
+    ] = False,
 ) -> None:
     """End existing sessions. New sessions can still be started."""
     selection = without_none(
         access_key_id=access_key_id, user=user, role_arn=role_arn, issuer=issuer, subject=subject
     )
+    if revokes_all:
+        selection["all"] = True
     response = common.connect().request("POST", "sessions", "revoke", body=selection)
     exit_if_json(response, common.output)
     typer.echo("The matching sessions have been revoked.")

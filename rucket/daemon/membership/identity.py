@@ -13,6 +13,6 @@ if TYPE_CHECKING:
 
 def identity_of(cluster: ClusterSettings, clock: Clock) -> MemberIdentity:
     """Returns the TLS identity that this node presents to its peers."""
-    assert cluster.secret is not None, "a cluster node has a secret"
+    secret, *others = cluster.secrets
     keys = [key.get_secret_value() for key in cluster.peer_keys]
-    return MemberIdentity(cluster.node_id, cluster.secret.get_secret_value(), clock, peer_keys=keys)
+    return MemberIdentity(cluster.node_id, secret, clock, peer_keys=keys, other_secrets=others)

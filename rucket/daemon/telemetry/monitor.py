@@ -70,7 +70,7 @@ class Monitor:
         sources: the node's metrics, excluding device metrics.
         is_current: returns whether the index has caught up with the cluster.
         find_disks: groups devices by their disks. This call blocks.
-        encrypts_bulk_data: see `NodeStatus`.
+        encrypts_bulk_data, secret_ids: see `NodeStatus`.
     """
 
     def __init__(
@@ -84,7 +84,9 @@ class Monitor:
         find_disks: Callable[[Sequence[DeviceView]], tuple[DiskView, ...]] = lambda _: (),
         *,
         encrypts_bulk_data: bool = True,
+        secret_ids: tuple[str, ...] = (),
     ) -> None:
+        self._secret_ids = secret_ids
         self._encrypts_bulk_data = encrypts_bulk_data
         self._find_disks = find_disks
         self._context = context
@@ -197,6 +199,7 @@ class Monitor:
             ),
             disks=self._find_disks(devices),
             encrypts_bulk_data=self._encrypts_bulk_data,
+            secret_ids=self._secret_ids,
             problems=self._watch.evaluate(readings, now_ms, self._database_error),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),

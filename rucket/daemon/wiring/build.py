@@ -122,6 +122,7 @@ if TYPE_CHECKING:
 
 ContextT = TypeVar("ContextT", bound=ServiceContext)
 
+_CHECKSUM_PURPOSE = "root key checksum"
 _NODE_THREAD_COUNT = 4
 _GATEWAY_THREAD_COUNT = 8
 _MAINTENANCE_THREAD_COUNT = 8  # a thread per job, so a slow device blocks only its job
@@ -571,6 +572,7 @@ def _build_client(
         settings.storage.encryption.key_ring(),
         is_enabled=settings.storage.encryption.enabled,
         key_service=settings.storage.encryption.key_service(random),
+        clock=clock,
     )
     region_clients: dict[str, RegionClient] = {}
     coordinate: Callable[[ServiceContext], Commits] | None = None
@@ -618,7 +620,7 @@ def _build_client(
 
 
 def _checksum_key(secret: SecretStr | None) -> bytes:
-    return b"" if secret is None else derive_key(secret.get_secret_value(), "root key checksum")
+    return b"" if secret is None else derive_key(secret.get_secret_value(), _CHECKSUM_PURPOSE)
 
 
 def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int) -> ServiceSettings:
@@ -641,7 +643,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         },
         sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
         is_one_machine=settings.is_one_machine,
-        node_checksum_key=_checksum_key(settings.cluster.secret),
+        node_checksum_key=b"".join(settings.cluster.derive_keys(_CHECKSUM_PURPOSE)[:1]),
         region_checksum_key=_checksum_key(settings.geo.secret),
         version=VERSION,
         node_id=directory.read_identity().node_id,

@@ -14,7 +14,7 @@ from rucket.datadir.metadata_mode import require_database_mode, require_embedded
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.records import NodeState
-from rucket.net.cluster.member_identity import derive_key
+from rucket.model.rotating_key import accepted_keys, rotating_key
 from rucket.observe.metrics.database_metrics import ConnectionMetrics
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.runtime.system import SystemClock
@@ -81,9 +81,16 @@ def _connect(
 
 def owner_of(settings: Settings) -> bytes:
     """Returns the fingerprint by which a new node recognizes the tables of its cluster."""
-    assert settings.cluster.secret is not None, "a cluster node has a secret"
-    key = derive_key(settings.cluster.secret.get_secret_value(), "database")
-    return hashlib.sha256(key).digest()
+    keys = settings.cluster.derive_keys("database")
+    return rotating_key([hashlib.sha256(key).digest() for key in keys])
+
+
+def claim_database(settings: Settings) -> None:
+    """Replaces the fingerprint of an earlier secret in the database. This call blocks."""
+    used, *others = accepted_keys(owner_of(settings))
+    with closing(connect(settings)) as database:
+        for other in others:
+            database.replace_owner(other, used)
 
 
 def shared_reader(settings: Settings) -> DatabaseReader:

@@ -342,7 +342,13 @@ def _cluster_monitors(
         repair.surplus_remover,
         ports.devices.blobs.disk_counts,
     )
+    secret_change: list[NamedMonitor] = []
+    if len(cluster.secrets) > 1:
+        from rucket.daemon.wiring.secret_change import build_secret_change
+
+        secret_change = [("secret-change", build_secret_change(settings, ports, peers.members).run)]
     return [
+        *secret_change,
         ("current-index", freshness.watch),
         ("cluster-nodes", partial(follow_nodes, context.tasks, index, cluster, peers.update)),
         ("description", publish),

@@ -99,4 +99,5 @@ def build_monitor(
         is_current if is_cluster else lambda: True,
         partial(disk_views, settings),
         encrypts_bulk_data=settings.cluster.encrypt_bulk_data or not is_cluster,
+        secret_ids=settings.cluster.secret_ids,
     )

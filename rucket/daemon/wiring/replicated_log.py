@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rucket.daemon.membership.identity import identity_of
 from rucket.model.encoding.bind_address import parse_bind_address
-from rucket.net.cluster.member_identity import derive_key
+from rucket.model.rotating_key import rotating_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
@@ -67,7 +67,7 @@ def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
     """
     if cluster.secret is None:
         return None
-    return derive_key(cluster.secret.get_secret_value(), "sealing")
+    return rotating_key(cluster.derive_keys("sealing"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -265,6 +265,10 @@ class PostgresDatabase(_Rows, Database):
         self._run(schema.RAISE_FORMAT, [bigint(version)])
 
     @override
+    def replace_owner(self, seen: bytes, owner: bytes) -> None:
+        self._update(statements.REPLACE_OWNER, seen, owner)
+
+    @override
     def begin_term(self, seen: Mark, term_id: bytes, writer: str) -> bool:
         parameters = *_fence(seen), term_id, writer.encode()
         return self._take_head(statements.BEGIN_TERM, parameters).ntuples > 0

@@ -215,6 +215,8 @@ fence AS (
 """
 LOAD: Final = _WRITE_ROWS % _LOAD
 
+REPLACE_OWNER: Final = b"UPDATE rucket_head SET owner = $2::bytea WHERE owner = $1::bytea"
+
 TRIM_LOG: Final = b"""
 DELETE FROM rucket_log WHERE last_entry BETWEEN $2::bigint AND $3::bigint AND EXISTS (
     SELECT 1 FROM rucket_head WHERE id = 1 AND status = 'active' AND term_id = $1::bytea

@@ -6,7 +6,7 @@ never written to disk.
 
 For each peer key, a separate CA is derived from the same secret. A node signs with the CA for its
 first peer key and trusts the CAs for all of them. Peer keys can therefore be rotated one node at a
-time, as in Consul's keyring.
+time, as in Consul's keyring. A change of the secret works in the same way.
 
 Anyone who connects sees the CA's signature and can test guessed secrets against it offline. The
 secret must therefore be random, or come from `derive_secret`.
@@ -98,6 +98,7 @@ class MemberIdentity:
         purpose: separates trust domains. Identities with different purposes reject each other even
             if they share the secret.
         peer_keys: this node authenticates with the first key and accepts any of the keys.
+        other_secrets: the secrets that this node accepts in addition to `secret`.
 
     Attributes:
         name: the node's name.
@@ -114,11 +115,14 @@ class MemberIdentity:
         purpose: str = "cluster",
         *,
         peer_keys: Sequence[str] = (NO_PEER_KEY,),
+        other_secrets: Sequence[str] = (),
     ) -> None:
         from cryptography.hazmat.primitives import serialization
 
         self.name, pem = name, serialization.Encoding.PEM
-        ca_keys = [_ca_key(secret, purpose, peer_key) for peer_key in peer_keys]
+        ca_keys = [
+            _ca_key(it, purpose, key) for it in (secret, *other_secrets) for key in peer_keys
+        ]
         now = _EPOCH + dt.timedelta(milliseconds=clock.wall_ms())
         key = Ed25519PrivateKey.generate()
         ca_pem = b"".join(_ca_certificate(ca_key).public_bytes(pem) for ca_key in ca_keys)

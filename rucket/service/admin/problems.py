@@ -78,7 +78,9 @@ def _root_key_problems(statuses: Mapping[str, NodeStatus | None]) -> list[Proble
     groups: dict[bytes, list[str]] = {}
     for name, status in known.items():
         groups.setdefault(status.root_key_checksum, []).append(name)
-    if len(groups) <= 1:
+    # Checksums that are keyed with different cluster secrets cannot be compared.
+    secrets = {status.secret_ids[0] for status in known.values() if status.secret_ids}
+    if len(groups) <= 1 or len(secrets) > 1:
         return []
     uptime_ms = min(each.sampled_ms - each.started_ms for each in known.values())
     listed = " and ".join(f"({', '.join(names)})" for names in groups.values())

@@ -7,29 +7,27 @@ arrives twice is stored as the same bytes, and merging stays idempotent.
 from __future__ import annotations
 
 import hmac
-from typing import TYPE_CHECKING, Any, Final
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
+from rucket.model.rotating_key import accepted_keys
 from rucket.ports.index import Table
 from rucket.state.credentials.service_keys import SERVICE_KEY
-from rucket.state.credentials.session_kinds import SESSION_KEY
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.entities import ENTITY, kind_prefix
+from rucket.state.rules.resealing import SEALED_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.entities import Entity
     from rucket.ports.index import Snapshot
-    from rucket.state.regions.entities import EntityKind
 
 KEY_SIZE_BYTES: Final = 32
-_WITH_SECRET: Final[dict[int, EntityKind[Any]]] = {
-    kind.number: kind for kind in (SESSION_KEY, SERVICE_KEY)
-}
 
 
 def wrap_key(secret: bytes, sealing_key: bytes) -> bytes:
@@ -43,17 +41,17 @@ def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
     Raises:
         CorruptionError: The key was modified, or was wrapped with another sealing key.
     """
-    try:
-        return aes_key_unwrap(_wrapping_key(sealing_key), wrapped)
-    except (InvalidUnwrap, ValueError) as error:
-        raise CorruptionError(
-            "a session key", "the value cannot be decrypted with this node's sealing key"
-        ) from error
+    for key in accepted_keys(sealing_key):
+        with suppress(InvalidUnwrap, ValueError):
+            return aes_key_unwrap(_wrapping_key(key), wrapped)
+    raise CorruptionError(
+        "a session key", "the value cannot be decrypted with this node's sealing key"
+    )
 
 
 def has_secret(entity: Entity) -> bool:
     """Returns whether a stored entity can be exported only with the sealing key."""
-    return entity.key.kind in _WITH_SECRET and entity.value is not None
+    return entity.key.kind in SEALED_KINDS and entity.value is not None
 
 
 def count_sealed_keys(snapshot: Snapshot) -> int:
@@ -88,7 +86,7 @@ def import_entity(entity: Entity, sealing_key: bytes) -> Entity:
 def _convert_secret(
     entity: Entity, convert: Callable[[bytes, bytes], bytes], sealing_key: bytes
 ) -> Entity:
-    kind = _WITH_SECRET.get(entity.key.kind)
+    kind = SEALED_KINDS.get(entity.key.kind)
     if kind is None or entity.value is None:
         return entity
     key = kind.codec.decode(entity.value)

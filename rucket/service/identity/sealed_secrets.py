@@ -13,6 +13,7 @@ Source: RFC 5869 (HKDF) and NIST SP 800-38D (GCM).
 from __future__ import annotations
 
 from collections import OrderedDict
+from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -22,6 +23,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.rotating_key import accepted_keys, rotating_key
 
 if TYPE_CHECKING:
     from rucket.model.records import AccessKey
@@ -42,8 +44,10 @@ class SecretSealer:
     """
 
     def __init__(self, sealing_key: bytes) -> None:
-        derivation = HKDF(algorithm=SHA256(), length=_KEY_SIZE_BYTES, salt=None, info=_KEY_INFO)
-        self._cipher = AESGCM(derivation.derive(sealing_key))
+        self._ciphers = [
+            AESGCM(HKDF(SHA256(), _KEY_SIZE_BYTES, salt=None, info=_KEY_INFO).derive(key))
+            for key in accepted_keys(sealing_key)
+        ]
         self._opened: OrderedDict[tuple[bytes, bytes], str] = OrderedDict()
 
     def seal(self, secret: str, access_key_id: str, user_name: str, random: Random) -> bytes:
@@ -51,7 +55,9 @@ class SecretSealer:
         nonce = random.token_bytes(_NONCE_SIZE_BYTES)
         owner = _owner(access_key_id, user_name)
         return (
-            bytes([_FORMAT_VERSION]) + nonce + self._cipher.encrypt(nonce, secret.encode(), owner)
+            bytes([_FORMAT_VERSION])
+            + nonce
+            + self._ciphers[0].encrypt(nonce, secret.encode(), owner)
         )
 
     def open(self, access_key: AccessKey) -> str:
@@ -78,19 +84,23 @@ class SecretSealer:
             found = sealed[0] if sealed else 0
             raise UnknownFormatError("a sealed secret access key", found, _FORMAT_VERSION)
         nonce, ciphertext = sealed[1 : 1 + _NONCE_SIZE_BYTES], sealed[1 + _NONCE_SIZE_BYTES :]
-        try:
-            return self._cipher.decrypt(nonce, ciphertext, owner).decode()
-        except (InvalidTag, ValueError) as error:
-            raise CorruptionError(
-                f"the secret of access key {access_key_id}",
-                "the value cannot be decrypted with this node's sealing key",
-            ) from error
+        for cipher in self._ciphers:
+            with suppress(InvalidTag, ValueError):
+                return cipher.decrypt(nonce, ciphertext, owner).decode()
+        raise CorruptionError(
+            f"the secret of access key {access_key_id}",
+            "the value cannot be decrypted with this node's sealing key",
+        )
+
+
+def sealer_of(sealing_key: bytes) -> SecretSealer:
+    """Returns a cached sealer for a sealing key, because key derivation is slow."""
+    return _cached_sealer(accepted_keys(sealing_key))
 
 
 @lru_cache(maxsize=2)
-def sealer_of(sealing_key: bytes) -> SecretSealer:
-    """Returns a cached sealer for a sealing key, because key derivation is slow."""
-    return SecretSealer(sealing_key)
+def _cached_sealer(keys: tuple[bytes, ...]) -> SecretSealer:
+    return SecretSealer(rotating_key(keys))
 
 
 def _owner(access_key_id: str, user_name: str) -> bytes:

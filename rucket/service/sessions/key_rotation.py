@@ -121,6 +121,17 @@ class SessionKeys:
             now_ms = self._context.clock.wall_ms()
             await self._write([each.changed(retired_ms=now_ms) for each in older])
 
+    async def delete_all(self) -> None:
+        """Ends all sessions, including any that were forged with a stolen key.
+
+        Raises:
+            OperatingError, S3Error: The commit failed.
+        """
+        if self._context.cluster is not None:
+            await self._context.cluster.read_barrier()
+        stored = (each for each in self._entities() if each.value is not None)
+        await self._write([SESSION_KEY.write(each.key.owner, None) for each in stored])
+
     async def _maintain_or_log(self) -> None:
         try:
             await self.maintain()
@@ -178,13 +189,16 @@ class SessionKeys:
             if context.cluster is not None:
                 await context.cluster.read_barrier()
 
-    def _keys(self) -> list[UsableKey]:
-        """Returns the keys that this node can unwrap, oldest first."""
+    def _entities(self) -> list[Entity]:
         prefix = kind_prefix(SESSION_KEY.number)
         with self._context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
+        return [ENTITY.decode(value) for _, value in rows]
+
+    def _keys(self) -> list[UsableKey]:
+        """Returns the keys that this node can unwrap, oldest first."""
         keys = []
-        for entity in (ENTITY.decode(value) for _, value in rows):
+        for entity in self._entities():
             if entity.value is not None:
                 state = SESSION_KEY.codec.decode(entity.value)
                 try:

@@ -59,6 +59,7 @@ class ClusterBackup:
         missing_blobs: IDs of the blobs that could not be read.
         blob_count, blob_bytes: Number and size of the blobs that this backup copied. Blobs that the
             target already had are not counted.
+        other_sealing_keys: Further keys, if the cluster secret was being changed.
     """
 
     name: str
@@ -70,6 +71,7 @@ class ClusterBackup:
     missing_blobs: tuple[str, ...] = ()
     blob_count: int = 0
     blob_bytes: int = 0
+    other_sealing_keys: tuple[str, ...] = field(default=(), repr=False)
 
     def chunks_of(self, table: Table) -> tuple[RowChunk, ...]:
         """Returns the chunks that belong to `table`."""
@@ -90,6 +92,13 @@ def backup_time_ms(name: str) -> int:
         return 0
 
 
+def _manifest_fields(backup: ClusterBackup) -> dict[str, Any]:
+    fields = asdict(backup)
+    if not backup.other_sealing_keys:
+        del fields["other_sealing_keys"]
+    return fields
+
+
 def _parse_manifest(content: dict[str, Any]) -> ClusterBackup:
     known = {name: content[name] for name in ClusterBackup.__dataclass_fields__ if name in content}
     known["chunks"] = tuple(
@@ -97,11 +106,12 @@ def _parse_manifest(content: dict[str, Any]) -> ClusterBackup:
         for each in content["chunks"]
     )
     known["missing_blobs"] = tuple(known.get("missing_blobs", ()))
+    known["other_sealing_keys"] = tuple(known.get("other_sealing_keys", ()))
     return ClusterBackup(**known)
 
 
 CLUSTER_BACKUP: Final = DocumentFormat(
-    CLUSTER_BACKUP_FORMAT_VERSION, "cluster_backup", asdict, _parse_manifest
+    CLUSTER_BACKUP_FORMAT_VERSION, "cluster_backup", _manifest_fields, _parse_manifest
 )
 
 

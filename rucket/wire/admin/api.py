@@ -24,6 +24,7 @@ from rucket.ports.jobs import JobName
 from rucket.service.admin import (
     bucket_administration,
     cluster_administration,
+    cluster_secrets,
     device_administration,
     job_administration,
     master_keys,
@@ -320,6 +321,11 @@ async def _losses(context: GatewayContext, request: Request) -> Response:
 @routes.add("GET /_admin/v1/master-keys", "admin:ListMasterKeys")
 async def _master_keys(context: GatewayContext, _request: Request) -> Response:
     return json_response(await master_keys.list_master_keys(context))
+
+
+@routes.add("GET /_admin/v1/cluster-secrets", "admin:ListClusterSecrets")
+async def _cluster_secrets(context: GatewayContext, _request: Request) -> Response:
+    return json_response(await cluster_secrets.report_secrets(context))
 
 
 @routes.add("GET /_admin/v1/jobs", "admin:ListJobs")

@@ -8,6 +8,7 @@ import msgspec
 
 from rucket.model.errors import InvalidArgument
 from rucket.service.sessions import revocation
+from rucket.service.sessions.key_rotation import SessionKeys
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import RouteTable
 
@@ -30,6 +31,7 @@ class Revocation(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True)
     role_arn: str | None = None
     issuer: str | None = None
     subject: str | None = None
+    all: bool = False
 
 
 @routes.add("POST /_admin/v1/sessions/revoke", "admin:RevokeSessions")
@@ -41,17 +43,19 @@ async def _revoke(context: ServiceContext, request: Request) -> Response:
     """
     selection = decode_document(await request.body(), Revocation)
     match selection:
-        case Revocation(str(access_key_id), None, None, None, None):
+        case Revocation(None, None, None, None, None, all=True):
+            await context.singleton(SessionKeys).delete_all()
+        case Revocation(str(access_key_id), None, None, None, None, all=False):
             await revocation.revoke_session(context, access_key_id)
-        case Revocation(None, str(user), None, None, None):
+        case Revocation(None, str(user), None, None, None, all=False):
             await revocation.revoke_user(context, user)
-        case Revocation(None, None, str(role_arn), None, None):
+        case Revocation(None, None, str(role_arn), None, None, all=False):
             await revocation.revoke_role(context, role_arn)
-        case Revocation(None, None, None, str(issuer), subject):
+        case Revocation(None, None, None, str(issuer), subject, all=False):
             await revocation.revoke_web_identity(context, issuer, subject)
         case _:
             raise InvalidArgument(
-                "Specify exactly one of the following: an access key ID, a user, a role ARN or "
-                "an issuer. A subject can be specified only together with an issuer."
+                "Specify exactly one of the following: an access key ID, a user, a role ARN, "
+                "an issuer or `all`. A subject can be specified only together with an issuer."
             )
     return json_response({"revoked": selection})

@@ -25,7 +25,9 @@ from tests.support.paths import REPOSITORY
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
 
-_ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "minio123"}
+_PASSWORD = "a-root-password-of-32-characters"
+_ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": _PASSWORD}
+_SHORT = {"MINIO_ROOT_PASSWORD": "minio123"}
 _SECRET = "a-secret-of-32-characters-for-tests"
 _cached_secret = functools.cache(derive_secret)
 
@@ -196,10 +198,45 @@ def test_a_drive_with_minios_data_is_refused_before_the_default_password() -> No
         _settings("http://minio{1...4}/~/data{1...2}", MINIO_ROOT_PASSWORD="minioadmin")
 
 
-def test_the_derivation_of_the_secret_never_changes() -> None:
-    secret = _settings("http://minio{1...3}/~/data").cluster.secret.get_secret_value()
+def test_a_new_cluster_derives_no_secret_from_a_short_password(monkeypatch) -> None:
+    urls = "http://minio{1...3}/~/data"
+    with pytest.raises(ConfigurationError, match=r"offline.*RUCKET__CLUSTER__SECRET"):
+        _settings(urls, **_SHORT)
 
-    assert secret == "7210932cf0a19e494fce13a351500e9d43b6d601d23f54c9fa2ce2ff7a8d3959"
+    monkeypatch.setenv("RUCKET__CLUSTER__SECRET", _SECRET)
+    assert _settings(urls, **_SHORT).cluster.secrets == (_SECRET,)
+
+
+@pytest.mark.parametrize("trace", ["data1/rucket.json", "data2/owner.json", None])
+def test_an_existing_cluster_keeps_its_derived_secret_with_a_warning(monkeypatch, trace) -> None:
+    if trace is None:
+        monkeypatch.setenv("RUCKET__CLUSTER__ACTIVE_SECRETS", '["initial"]')
+    else:
+        Path(trace).parent.mkdir()
+        Path(trace).touch()
+    command = MinioCommand([f"http://minio{{1...3}}{Path.cwd()}/data{{1...2}}"])
+
+    translation = translate(command, _ROOT | _SHORT)
+
+    assert translation.settings.cluster.secrets == (
+        "7210932cf0a19e494fce13a351500e9d43b6d601d23f54c9fa2ce2ff7a8d3959",
+    )
+    assert any("guess that password offline" in each for each in translation.warnings)
+
+
+def test_a_random_secret_can_replace_the_derived_secret(monkeypatch) -> None:
+    urls = "http://minio{1...3}/~/data"
+    derived = _settings(urls).cluster.secrets
+    Path("data/keys").mkdir(parents=True)
+    Path("data/keys/sealing.key").write_bytes(shared_sealing_key(_settings(urls).cluster))
+
+    monkeypatch.setenv("RUCKET__CLUSTER__ACTIVE_SECRETS", f'["{_SECRET}", "initial"]')
+    cluster = _settings(urls).cluster
+    assert cluster.secrets == (_SECRET, *derived)
+
+    Path("data/keys/sealing.key").write_bytes(shared_sealing_key(cluster))
+    monkeypatch.setenv("RUCKET__CLUSTER__ACTIVE_SECRETS", f'["{_SECRET}"]')
+    assert _settings(urls, **_SHORT).cluster.secrets == (_SECRET,)
 
 
 def test_the_default_password_needs_a_configured_secret(monkeypatch) -> None:
@@ -227,7 +264,7 @@ def test_a_new_password_needs_the_first_one_and_locks_it_out() -> None:
 
     with pytest.raises(ConfigurationError, match="MINIO_ROOT_PASSWORD_OLD"):
         _settings(urls, **new)
-    changed = _settings(urls, **new, MINIO_ROOT_PASSWORD_OLD="minio123").cluster
+    changed = _settings(urls, **new, MINIO_ROOT_PASSWORD_OLD=_PASSWORD).cluster
 
     assert changed.secret == first.secret
     assert not set(changed.peer_keys) & {*first.peer_keys, first.secret}

@@ -11,7 +11,7 @@ from rucket.devices.node_devices import prepare_node_devices
 from rucket.model.encoding.bind_address import BindAddress
 from rucket.model.errors import ConfigurationError
 
-_ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "a-long-password"}
+_ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "a-root-password-of-32-characters"}
 
 
 @pytest.fixture(autouse=True)

@@ -40,6 +40,7 @@ POST /_admin/v1/devices/{number}/replace                       admin:ForgetDevic
 GET /_admin/v1/overview                                        admin:GetOverview
 GET /_admin/v1/problems                                        admin:ListProblems
 GET /_admin/v1/history                                         admin:GetHistory
+GET /_admin/v1/cluster-secrets                                 admin:ListClusterSecrets
 GET /_admin/v1/master-keys                                     admin:ListMasterKeys
 GET /_admin/v1/jobs                                            admin:ListJobs
 POST /_admin/v1/jobs/{name}                                    admin:PauseJob

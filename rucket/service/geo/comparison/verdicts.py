@@ -14,6 +14,7 @@ from rucket.model.messages.region_messages import (
     SentVersion,
 )
 from rucket.model.records import NULL_VERSION
+from rucket.model.rotating_key import accepted_keys
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
@@ -82,8 +83,9 @@ def assess_offer(
             case SentAccessKey():
                 is_present = _has_access_key(snapshot, change)
             case _:
-                is_present = _has_entity(
-                    snapshot, import_entity(change.entity, settings.sealing_key)
+                is_present = any(
+                    _has_entity(snapshot, import_entity(change.entity, key))
+                    for key in accepted_keys(settings.sealing_key)
                 )
         return Verdict.PRESENT if is_present else Verdict.MISSING
 

@@ -223,6 +223,17 @@ def test_a_revocation_that_would_end_nothing_is_refused(
     assert store.revoke(**selection) == status
 
 
+def test_revoking_everything_ends_all_sessions_and_share_links(store: Store) -> None:
+    session, link = store.root.session(), store.root.share()
+    assert (session.get(), store.nobody.request("GET", link).code) == ("ok", "ok")
+    assert store.revoke(all=True, user=ROOT.name) == 400
+
+    assert store.revoke(all=True) == 200
+
+    assert {session.get(), store.nobody.request("GET", link).code} == {"InvalidToken"}
+    assert store.root.session().get() == "ok"
+
+
 def test_revoking_needs_its_admin_action(store: Store) -> None:
     operator = store.user("operator", policy({"Action": "admin:RevokeSessions", "Resource": "*"}))
 

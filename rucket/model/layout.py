@@ -102,7 +102,9 @@ DEVICE: Final = Layout(
 
 LOG_SEGMENTS: Final = Layout(r"[0-9]{10}\.wal")
 SPARE_SEGMENTS: Final = Layout(r"spare-[0-9]+\.new")
-LOG: Final = Layout(f"{LOG_SEGMENTS.files}|{SPARE_SEGMENTS.files}|COMPLETE")
+LOG: Final = Layout(
+    f"{LOG_SEGMENTS.files}|{SPARE_SEGMENTS.files}|COMPLETE|" + _replaceable(r"landmarks\.json")
+)
 REPLACED_LOGS: Final = Layout("", {"[1-9][0-9]{0,5}": LOG})
 INDEX: Final = Layout(rf"(?:index|rebuilding|rebuilt|replaced)\.db{_SQLITE_SUFFIX}")
 CHECKPOINTS: Final = Layout(r"[0-9]{20}\.ckpt")

@@ -16,6 +16,8 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from msgspec.structs import replace
+
 from rucket.cluster.consensus.messages import (
     CheckpointPiece,
     Fetch,
@@ -23,6 +25,7 @@ from rucket.cluster.consensus.messages import (
     Fetched,
     Message,
 )
+from rucket.cluster.log.divergence import read_tip, tips_conflict
 from rucket.cluster.log.links import node_of
 from rucket.cluster.log.snapshot_install import (
     IncomingSnapshot,
@@ -48,6 +51,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
     from rucket.cluster.log.committed_commands import CommittedCommands
+    from rucket.cluster.log.landmarks import Landmarks
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk
     from rucket.ports.tasks import Tasks
@@ -108,6 +112,7 @@ class CatchUp:
     Args:
         disk, paths: The location of the WAL and the checkpoints.
         first_undelivered: Returns the first record that a stream needs, if any. This call blocks.
+        landmarks: This node's landmarks, which are passed on with the commands.
 
     Attributes:
         problem: The reason why peers cannot supply commands, or an empty string.
@@ -122,7 +127,9 @@ class CatchUp:
         tasks: Tasks,
         clock: Clock,
         first_undelivered: Callable[[], int | None],
+        landmarks: Landmarks | None = None,
     ) -> None:
+        self._landmarks = landmarks
         self._host, self._commands = host, commands
         self._disk, self._paths = disk, paths
         self._tasks, self._clock = tasks, clock
@@ -206,6 +213,14 @@ class CatchUp:
 
     async def _handle_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
+            if await self._has_other_history(fetched):
+                self.report_problem(
+                    f"this node has a different history from node {node_of(name)}, so it keeps its "
+                    "metadata, which may hold acknowledged writes that the cluster has lost. See "
+                    "“A node with a different history” in disaster-recovery.md"
+                )
+                return None
+            await self._inherit_landmarks(fetched)
             self.problem = ""
             self._request_snapshot(name, fetched.checkpoint)
             return None
@@ -236,8 +251,23 @@ class CatchUp:
                 f"the received commands end at position {self._commands.last}, but should end at "
                 f"position {fetched.anchor.sequence_number}",
             )
+        await self._inherit_landmarks(fetched)
         self._requested_s = 0.0
         return CatchUpPosition(fetched.anchor, name)
+
+    async def _has_other_history(self, offer: Fetched) -> bool:
+        """Compares the contents of a command, because two histories can have equal timestamps."""
+        passed = [tip for tip in offer.landmarks if tip.sequence_number <= self._commands.last]
+        if not passed:
+            return False
+        own = await self._tasks.run_blocking(
+            read_tip, self._disk, self._paths.log, passed[-1].sequence_number
+        )
+        return own is not None and tips_conflict(own, passed[-1])
+
+    async def _inherit_landmarks(self, fetched: Fetched) -> None:
+        if self._landmarks is not None:
+            await self._landmarks.add(fetched.landmarks)
 
     def _request_snapshot(self, name: str, position: int) -> None:
         if self._snapshot is None or self._snapshot.position != position:
@@ -298,7 +328,7 @@ class CatchUp:
         if request.after == 0 and self._commands.last > REPLAYED_COMMANDS_MAX:
             offer = await self._tasks.run_blocking(self._offer_checkpoint, request)
             if await self._tasks.run_blocking(self._may_replace_replay, offer.checkpoint):
-                self._host.send(name, offer)
+                self._respond(name, offer)
                 return
         last = self._commands.last
         tail = LogTail(self._disk, self._paths.log)
@@ -307,13 +337,18 @@ class CatchUp:
                 _read_chunk, self._disk, self._paths, tail, request, last
             )
         except LogPositionLostError:
-            self._host.send(name, await self._tasks.run_blocking(self._offer_checkpoint, request))
+            self._respond(name, await self._tasks.run_blocking(self._offer_checkpoint, request))
         except OperatingError as error:
             self._host.send(name, Fetched(request.after, (), trouble=str(error)))
         else:
-            self._host.send(name, _fetched(request, entries, *self._host.applied_state()))
+            self._respond(name, _fetched(request, entries, *self._host.applied_state()))
         finally:
             await self._tasks.run_blocking(tail.close)
+
+    def _respond(self, name: str, response: Fetched) -> None:
+        if self._landmarks is not None and (response.checkpoint or response.anchor is not None):
+            response = replace(response, landmarks=self._landmarks.tips)
+        self._host.send(name, response)
 
     def _may_replace_replay(self, checkpoint: int) -> bool:
         """Returns whether an empty node may skip the log up to a checkpoint. This call blocks.

@@ -13,7 +13,8 @@ indexes then no longer imply equal entries, so nodes compare content in every ha
                                         node that conflicts with it ─> that node stops
 
 A conflict alone never stops a node, because it does not show which side the majority is on. Only
-committed entries are compared, so Raft's normal operation cannot cause a conflict.
+committed entries are compared, so Raft's normal operation cannot cause a conflict. A position that
+is older than the logs is compared with the landmarks (`rucket.cluster.log.landmarks`).
 """
 
 from __future__ import annotations
@@ -59,6 +60,7 @@ class DivergencePorts:
         raft_log: Returns the current Raft log.
         recent: Returns the command with a given sequence number, if the command is still cached.
         notify: Sends a new handshake to the named node.
+        landmarks_around: See `Landmarks.around`.
     """
 
     commands: CommittedCommands
@@ -68,6 +70,7 @@ class DivergencePorts:
     raft_log: Callable[[], RaftLog]
     recent: Callable[[int], LogEntry | None]
     notify: Callable[[str], None]
+    landmarks_around: Callable[[int], tuple[Tip, ...]] = lambda _: ()
 
 
 @dataclass(slots=True)
@@ -106,6 +109,18 @@ def tips_conflict(first: Tip, second: Tip) -> bool:
         return earlier.hlc > later.hlc
     has_checksums = bool(first.checksum and second.checksum)
     return first.hlc != second.hlc or (has_checksums and first.checksum != second.checksum)
+
+
+def read_tip(disk: Disk, log_directory: str, number: int) -> Tip | None:
+    """Reads a command from the write-ahead log.
+
+    Returns None if it is unavailable. This call blocks.
+    """
+    try:
+        with closing(LogTail(disk, log_directory)) as tail:
+            return tip_of(tail.read(number - 1, number, 1)[0])
+    except OperatingError:
+        return None
 
 
 def raft_log_conflicts(raft_log: RaftLog, other: History) -> bool:
@@ -227,7 +242,8 @@ class DivergenceDetector:
         if peer.differs:
             return
         number = other.tip.sequence_number
-        if tips_conflict(local_tip, other.tip) or raft_log_conflicts(raft_log, other):
+        known = (local_tip, *self._ports.landmarks_around(number))
+        if any(tips_conflict(it, other.tip) for it in known) or raft_log_conflicts(raft_log, other):
             self._record_result(peer, differs=True)
         elif peer.is_matched:
             return
@@ -261,23 +277,14 @@ class DivergenceDetector:
             is_behind = other.sequence_number <= self._ports.commands.tip.sequence_number
             if peer.is_matched or not (is_current and is_behind):
                 continue
-            local_tip = await self._ports.tasks.run_blocking(self._read_tip, other.sequence_number)
+            local_tip = await self._ports.tasks.run_blocking(
+                read_tip, self._ports.disk, self._ports.log_directory, other.sequence_number
+            )
             if self._peers.get(node_of(peer.name)) is peer and not peer.differs:
                 self._record_result(
                     peer, differs=local_tip is not None and tips_conflict(local_tip, other)
                 )
         self._is_looking_up = False
-
-    def _read_tip(self, number: int) -> Tip | None:
-        """Reads a command from the write-ahead log.
-
-        Returns None if it is unavailable. This call blocks.
-        """
-        try:
-            with closing(LogTail(self._ports.disk, self._ports.log_directory)) as tail:
-                return tip_of(tail.read(number - 1, number, 1)[0])
-        except OperatingError:
-            return None
 
     def _set_checked(self, peer: _Peer) -> None:
         if not peer.is_checked:

@@ -55,6 +55,7 @@ from rucket.cluster.log.clock_comparison import ClusterClock
 from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
 from rucket.cluster.log.divergence import DivergenceDetector, DivergencePorts
 from rucket.cluster.log.full_disk import retry_while_disk_full
+from rucket.cluster.log.landmarks import Landmarks
 from rucket.cluster.log.leader_batches import LeaderBatches
 from rucket.cluster.log.leadership import LeadershipReview
 from rucket.cluster.log.learners import Learner, Learners
@@ -190,6 +191,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._leader_contact_s = ports.clock.monotonic_s()
         self._has_seen_leader = False
         self._has_leader_message = False  # Whether a leader sent a message before this node joined.
+        self._landmarks = Landmarks(ports.disk, ports.raft_log_directory, ports.tasks)
         self._catch_up = CatchUp(
             self,
             self._commands,
@@ -198,6 +200,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             ports.tasks,
             ports.clock,
             ports.first_undelivered,
+            self._landmarks,
         )
         self._problem = ""
         self._learner = Learner()
@@ -213,6 +216,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 lambda: self._raft_log,
                 self._learners.recent,
                 lambda node: self._links.send_handshakes([node]),
+                self._landmarks.around,
             ),
         )
         self._leadership = LeadershipReview(
@@ -271,6 +275,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         """
         self._commands.open(applied, applied_hlc)
         self._storage.open(self._commands.last)
+        self._landmarks.load()
         raft_log, last = self._raft_log, self._commands.last
         self._name = f"{self._node}/{raft_log.incarnation}"
         self._awaited = self._awaited_file.load()
@@ -670,7 +675,10 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         for name, message in messages:
             self.send(name, message)
         for entry in entries:
-            await self._apply_committed(self._commands.new_commands_in(self._raft_log, entry))
+            commands = self._commands.new_commands_in(self._raft_log, entry)
+            if commands and entry.term != self._landmarks.term:
+                await self._landmarks.record(entry.term, tip_of(commands[0]))
+            await self._apply_committed(commands)
             member.applied = entry.index
         member.step_down_if_removed()
         if self._raft_log.is_behind_wal:

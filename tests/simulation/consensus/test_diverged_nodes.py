@@ -14,7 +14,7 @@ import pytest
 from rucket.model.errors import OperatingError
 from rucket.state.rows import find_object
 from tests.simulation.consensus import sabotage
-from tests.simulation.consensus.cluster import BUCKET_ID, run_scenario
+from tests.simulation.consensus.cluster import BUCKET_ID, run_scenario, short_journals
 from tests.simulation.consensus.steps import (
     begin_cluster,
     restore_disk,
@@ -204,6 +204,69 @@ def test_no_node_stops_until_a_majority_confirms_one_history() -> None:
         assert cluster.failure is None
 
     run_scenario(0, scenario)
+
+
+async def _outrun_logs(tasks: SimulatedTasks, nodes: list[Node], position: int) -> str:
+    """Writes until both logs of each node have dropped a position. Returns the last value."""
+
+    def has_position(node: Node) -> bool:
+        raft_log = node.log._raft_log
+        in_raft_log = raft_log.sequence_number_at(raft_log.first_index) <= position
+        return in_raft_log or node.log.first_sequence_number() <= position + 1
+
+    for first in range(400, 1000, 20):
+        await write_all(tasks, nodes[0], range(first, first + 20))
+        await tasks.sleep(1.0)
+        if not any(map(has_position, nodes)):
+            return str(first + 19)
+    raise AssertionError("the logs are never trimmed")
+
+
+@pytest.mark.parametrize("case", ["later timestamps", "same timestamps"])
+def test_a_diverged_node_that_is_far_behind_keeps_its_metadata(case: str) -> None:
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        fork = Fork(30, is_clock_ahead=case == "same timestamps")
+        majority, (diverged,) = await _fork(cluster, tasks, fork)
+        await _outrun_logs(tasks, majority, 50)
+        for node in majority:
+            node.process.kill()
+        await run_until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
+        diverged.may_diverge = True
+        diverged.start_unless_running()
+        cluster.blocked.clear()
+        await tasks.sleep(20.0)
+
+        assert cluster.failure is None
+        assert "different history" in str(diverged.refusal or diverged.log.view().trouble)
+        process = diverged.machine.start("inspection")
+        with diverged.machine.index_file.open(process).snapshot() as snapshot:
+            assert find_object(snapshot, BUCKET_ID, "x").etag == "110"
+        await write_all(tasks, majority[0], range(301, 303))
+
+    with short_journals():
+        run_scenario(0, scenario)
+
+
+def test_a_node_that_installs_a_checkpoint_inherits_the_landmarks() -> None:
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        await begin_cluster(cluster, tasks)
+        absent = voting_followers(cluster, _leader(list(cluster.nodes.values())))[0]
+        others = [node for node in cluster.nodes.values() if node is not absent]
+        await write_all(tasks, absent, range(1, 4))
+        absent.go_away(_AWAY_S)
+        await _elect_again(tasks, others)
+        value = await _outrun_logs(tasks, others, 50)
+        landmarks = _leader(others).log._landmarks.tips
+
+        absent.start_unless_running()
+        await run_until(tasks, lambda: absent.log and value_at(absent, "x") == value)
+
+        assert cluster.counts["seeded"] == 1
+        assert len(landmarks) > 1
+        assert set(landmarks) <= set(absent.log._landmarks.tips)
+
+    with short_journals():
+        run_scenario(0, scenario)
 
 
 def test_a_diverged_node_rejoins_with_an_empty_disk() -> None:

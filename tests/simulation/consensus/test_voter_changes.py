@@ -157,6 +157,8 @@ def _lose_leader(change: Change, delay_s: float, planted: Sabotage | None = None
 
         await _expect_write(cluster, tasks, 2, "y")
 
+        # The leadership may be moving again, for example because the new leader is leaving.
+        await run_until(tasks, lambda: any(node.log.is_leader for node in _running(cluster)))
         assert "1" in [value_at(node, "x") for node in _running(cluster) if node.log.is_leader]
 
     run_scenario(round(delay_s * 1000), scenario, planted, node_count=change.node_count)

@@ -14,7 +14,7 @@ from rucket.daemon.metadata_recovery import SET_ASIDE_MAX
 from rucket.daemon.telemetry.node_metrics import measure_database, measure_quorum, measure_upgrade
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import backlog_overrides
-from rucket.daemon.wiring.database import connect_node, owner_of
+from rucket.daemon.wiring.database import connect, connect_node, owner_of
 from rucket.daemon.wiring.replicated_log import (
     MemberParts,
     addresses_of,
@@ -22,7 +22,7 @@ from rucket.daemon.wiring.replicated_log import (
     shared_sealing_key,
 )
 from rucket.database.binding import join_database, read_binding, write_binding
-from rucket.database.migration import migrate_tables
+from rucket.database.migration import migrate_tables, start_row_count
 from rucket.database.node_ports import NodePorts
 from rucket.database.store import DatabaseStore
 from rucket.database.trimming import LogTrimmer
@@ -143,6 +143,7 @@ async def _serve(
             measure_quorum(tasks, store.view),
             measure_database(tasks, store.view),
             migrate_tables(database, index, tasks),
+            start_row_count(connect(settings), index, tasks, lambda: store.is_leader),
             measure_upgrade(tasks, index),
             finish_user_conversion(tasks, store, index, random, lambda: store.is_leader),
             raise_version_in_cluster(tasks, store, index, random, versions),

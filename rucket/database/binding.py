@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.database.completeness import require_complete
+from rucket.database.completeness import require_all_rows
 from rucket.database.history import require_active
 from rucket.model.errors import ConfigurationError
 from rucket.model.rotating_key import accepted_keys
@@ -65,7 +65,7 @@ def check_database(database: Database, owner: bytes, bound: Mark | None) -> Head
     if head is not None:
         require_owner(head, owner)
         require_active(head, (bound or head.mark).cluster_id)
-        require_complete(database)
+        require_all_rows(database)
     elif bound is not None:
         raise ConfigurationError(
             "the database at database.url has no Rucket tables, but this data directory belongs "

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.database.batches import decode_changes
-from rucket.database.completeness import require_complete
+from rucket.database.completeness import require_all_rows
 from rucket.database.history import contains, report_rollback, require_active
 from rucket.database.local_copy import read_small_tables
 from rucket.model.errors import CorruptionError
@@ -64,7 +64,7 @@ class Follower:
 
         Raises:
             DatabaseUnavailableError, StorageFullError: The call may be repeated.
-            ConfigurationError, RolledBackError: The server must stop.
+            ConfigurationError, MissingRowsError, RolledBackError: The server must stop.
         """
         copy = self._copy
         witnesses = {mark: f"node {name}" for name, mark in peers.items()}
@@ -91,7 +91,7 @@ class Follower:
         head, batches = self._database.read_changes(mark.position, BATCHES_PER_READ)
         self._verify(head, witnesses)
         if head.mark.term != complete_term:
-            require_complete(self._database)
+            require_all_rows(self._database)
         self._complete_term = head.mark.term
         lag = head.mark.position - mark.position
         continues = not lag or (bool(batches) and batches[0].first == mark.position + 1)

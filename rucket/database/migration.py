@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import DATABASE_FORMAT_2_VERSION
+from rucket.model.feature_versions import DATABASE_FORMAT_2_VERSION, GUARANTEES_VERSION
 from rucket.ports.database import NEWEST_DATABASE_FORMAT, DatabaseUnavailableError
 from rucket.state.cluster_version import cluster_version
 
@@ -32,6 +33,38 @@ async def migrate_tables(database: Database, index: IndexReader, tasks: Tasks) -
     while index.read(cluster_version) < DATABASE_FORMAT_2_VERSION:
         await tasks.sleep(_POLL_INTERVAL_S)
     await _repeat_until_done(partial(database.raise_format, NEWEST_DATABASE_FORMAT), tasks)
+
+
+async def start_row_count(
+    database: Database, index: IndexReader, tasks: Tasks, is_leader: Callable[[], bool]
+) -> None:
+    """Runs until this node has been the leader, and has found or stored a count of the rows.
+
+    The count waits for the end of an upgrade, because any earlier release would invalidate it.
+
+    Args:
+        database: A dedicated connection, which a count of many rows occupies for minutes.
+    """
+    pause_s, is_cancelled = _POLL_INTERVAL_S, False
+
+    def count() -> bool:
+        with closing(database):
+            return database.start_row_count(lambda: is_cancelled)
+
+    try:
+        while True:
+            if not is_leader() or index.read(cluster_version) < GUARANTEES_VERSION:
+                await tasks.sleep(_POLL_INTERVAL_S)
+                continue
+            try:
+                if await tasks.run_blocking(count):
+                    return
+            except DatabaseUnavailableError as error:
+                _logger.warning("cannot count the metadata rows yet (will retry): %s", error)
+            await tasks.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+    finally:
+        is_cancelled = True
 
 
 async def _repeat_until_done(step: Callable[[], None], tasks: Tasks) -> None:

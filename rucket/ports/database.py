@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from rucket.model.errors import DeviceUnavailableError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
     from contextlib import AbstractContextManager
 
     from rucket.ports.index import FullRow, KeyGrouping, Row, Table
@@ -200,6 +200,24 @@ class Database(DatabaseReader, Protocol):
 
     def replace_owner(self, seen: bytes, owner: bytes) -> None:
         """Sets `Head.owner` if its value is `seen`."""
+        ...
+
+    def start_row_count(self, is_cancelled: Callable[[], bool]) -> bool:
+        """Counts the rows once, after which every commit keeps the count current.
+
+        The time limit applies to each page of rows. Returns False if the call must be repeated.
+        """
+        ...
+
+    def count_missing_rows(self) -> int:
+        """Returns how many rows a restore has omitted, or 0 if the rows were never counted.
+
+        The rows are counted only if their table was loaded again since the last count.
+        """
+        ...
+
+    def forget_row_count(self) -> None:
+        """Accepts that rows are missing."""
         ...
 
     def confirm(self) -> Mark:

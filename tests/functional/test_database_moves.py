@@ -349,6 +349,31 @@ def test_the_runbook_recovers_from_a_rollback_and_keeps_all_blobs(postgres, user
             assert {"orphans", "garbage"} <= index.read(read_job_controls).paused
 
 
+@pytest.mark.slow
+def test_no_node_starts_after_a_partial_restore_until_the_loss_is_accepted(
+    postgres, user, tmp_path
+):
+    cluster = DatabaseCluster(tmp_path, postgres.settings(user))
+    server = cluster.servers["one"]
+    with running(cluster) as s3:
+        write(s3, "first")
+        is_counted = "SELECT 1 FROM rucket_head WHERE counted_xid > 0"
+        wait_until(lambda: postgres.execute(is_counted, user), "the rows are counted")
+    restore = back_up_tables(postgres, user)
+    last_object = "SELECT k FROM rucket_rows WHERE get_byte(k, 0) = 5 ORDER BY k DESC LIMIT 1"
+    postgres.execute(f"DELETE FROM old_rucket_rows WHERE k = ({last_object})", user)
+    restore()
+
+    server.spawn()
+
+    wait_until(lambda: server.returncode, "the server refuses to start")
+    assert "lacks 1 of its rows" in " ".join(server.log_tail(8).split())
+    for name in NAMES:
+        assert "accepts" in run(cluster, name, "database", "recover", "--yes")
+    with running(cluster) as s3:
+        assert s3.list_objects_v2(Bucket="first")["KeyCount"] == len(SIZES) - 1
+
+
 def job_command(server, *words):
     keys = {"RUCKET_ACCESS_KEY": ROOT.access_key, "RUCKET_SECRET_KEY": ROOT.secret_key}
     done = run_rucket("admin", "job", *words, "-e", server.endpoint, environment=keys)

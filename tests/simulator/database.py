@@ -118,6 +118,16 @@ class MemoryDatabase(Database):
     def replace_owner(self, seen, owner):
         self._update(self.head.owner == seen, owner=owner)
 
+    def start_row_count(self, _is_cancelled):
+        return True
+
+    def count_missing_rows(self):
+        """A simulated restore copies all rows."""
+        return 0
+
+    def forget_row_count(self):
+        """No count is stored."""
+
     def confirm(self):
         return self.head.mark
 

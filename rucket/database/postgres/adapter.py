@@ -16,6 +16,7 @@ from rucket.database.postgres.connection import (
     bigint_array,
     bytea_array,
 )
+from rucket.database.postgres.row_count import count_rows, read_row_count
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import ConfigurationError, CorruptRowError
 from rucket.model.formats import unknown_format
@@ -137,6 +138,7 @@ class PostgresDatabase(_Rows, Database):
     def __init__(self, pool: Pool) -> None:
         super().__init__(self._query)
         self._pool = pool
+        self._is_counting = False
 
     def _run(
         self, statement: bytes, parameters: Sequence[bytes] | None, extra_s: float = 0.0
@@ -264,12 +266,46 @@ class PostgresDatabase(_Rows, Database):
     def raise_format(self, version: int) -> None:
         self._run(schema.RAISE_FORMAT, [bigint(version)])
 
+    def _has_row_count(self) -> bool:
+        self._is_counting = self._query(schema.ROW_COUNT.find).ntuples > 0
+        return self._is_counting
+
+    @override
+    def start_row_count(self, is_cancelled: Callable[[], bool]) -> bool:
+        stored = read_row_count(self._query) if self._has_row_count() else None
+        return stored is not None and bool(stored.counted_xid or self._recount(is_cancelled)[1])
+
+    @override
+    def count_missing_rows(self) -> int:
+        stored = read_row_count(self._query) if self._has_row_count() else None
+        return self._recount(lambda: False)[0] if stored and stored.needs_check else 0
+
+    def _recount(self, is_cancelled: Callable[[], bool]) -> tuple[int, bool]:
+        """Returns the number of missing rows, and whether a complete count was stored."""
+        with self._pool.connection() as connection:
+            connection.execute(statements.BEGIN_SNAPSHOT)
+            stored = read_row_count(connection.execute)
+            count = None if stored is None else count_rows(connection.execute, is_cancelled)
+            connection.execute(statements.END_SNAPSHOT)
+        if stored is None or count is None:
+            return 0, False
+        if count < stored.row_count:
+            return stored.row_count - count, False
+        numbers = bigint(stored.counted_xid), bigint(count - stored.row_count)
+        return 0, self._update(statements.CORRECT_ROW_COUNT, stored.term_id, *numbers)
+
+    @override
+    def forget_row_count(self) -> None:
+        if self._has_row_count():
+            self._update(statements.FORGET_ROW_COUNT)
+
     @override
     def replace_owner(self, seen: bytes, owner: bytes) -> None:
         self._update(statements.REPLACE_OWNER, seen, owner)
 
     @override
     def begin_term(self, seen: Mark, term_id: bytes, writer: str) -> bool:
+        self._has_row_count()  # A restore may have brought back tables without the columns.
         parameters = *_fence(seen), term_id, writer.encode()
         return self._take_head(statements.BEGIN_TERM, parameters).ntuples > 0
 
@@ -304,7 +340,9 @@ class PostgresDatabase(_Rows, Database):
     ) -> bool:
         size = bigint(len(batch.entries) + len(batch.changes))
         logged = bigint(batch.first), bigint(batch.last), batch.entries, batch.changes, size
-        return self._write_rows(statements.APPEND, rows, *_fence(fence), *logged, status.encode())
+        is_counting = self._is_counting or self._has_row_count()
+        statement = statements.COUNTING_APPEND if is_counting else statements.APPEND
+        return self._write_rows(statement, rows, *_fence(fence), *logged, status.encode())
 
     @override
     def load(self, cluster_id: bytes, rows: Mapping[bytes, StoredRow | None]) -> bool:
@@ -338,6 +376,7 @@ class PostgresDatabase(_Rows, Database):
 
     @override
     def drop(self) -> None:
+        self._is_counting = False
         self._run(statements.DROP, None)
 
 

@@ -28,6 +28,14 @@ def _primary_key(table: bytes, index: bytes) -> Addition:
     )
 
 
+ROW_COUNT: Final = Addition(
+    b"SELECT 1 FROM pg_attribute WHERE attrelid = 'rucket_head'::regclass "
+    b"AND attname = 'counted_xid' AND NOT attisdropped",
+    b"ALTER TABLE rucket_head ADD row_count bigint NOT NULL DEFAULT 0, "
+    b"ADD counted_at bigint NOT NULL DEFAULT -1, ADD counted_xid bigint NOT NULL DEFAULT 0",
+)
+"""See `rucket.database.postgres.row_count`."""
+
 ADDITIONS: Final = (
     _primary_key(b"rucket_rows", b"rucket_rows_by_key"),
     _primary_key(b"rucket_log", b"rucket_log_by_entry"),
@@ -35,6 +43,7 @@ ADDITIONS: Final = (
         b"SELECT 1 WHERE to_regclass('rucket_head_newest') IS NOT NULL",
         b"CREATE INDEX IF NOT EXISTS rucket_head_newest ON rucket_head (applied, renewals)",
     ),
+    ROW_COUNT,
 )
 
 RAISE_FORMAT: Final = b"""

@@ -196,7 +196,7 @@ SELECT 1 FROM fence
 
 _APPEND: Final = b"""
 fence AS (
-    UPDATE rucket_head SET applied = $9::bigint, log_bytes = log_bytes + $12::bigint
+    UPDATE rucket_head SET applied = $9::bigint, log_bytes = log_bytes + $12::bigint%s
     WHERE id = 1 AND status = $13::text AND cluster_id = $5::bytea AND term_id = $6::bytea
         AND applied = $7::bigint
     RETURNING log_bytes
@@ -205,7 +205,45 @@ logged AS (
     INSERT INTO rucket_log SELECT $8::bigint, $9, log_bytes - $12, $10::bytea, $11::bytea FROM fence
 )
 """
-APPEND: Final = _WRITE_ROWS % _APPEND
+APPEND: Final = _WRITE_ROWS % (_APPEND % b"")
+
+_COUNTING: Final = b""",
+    row_count = CASE WHEN counted_at = applied THEN row_count ELSE 0 END + cardinality($2::bytea[])
+        - (SELECT count(*) FROM rucket_rows WHERE k = ANY($1::bytea[] || $2::bytea[])),
+    counted_xid = CASE WHEN counted_at = applied THEN counted_xid ELSE 0 END,
+    counted_at = $9::bigint
+"""
+COUNTING_APPEND: Final = _WRITE_ROWS % (_APPEND % _COUNTING)
+"""Also maintains the columns that `rucket.database.postgres.row_count` describes."""
+
+READ_ROW_COUNT: Final = b"""
+SELECT term_id, row_count, counted_xid,
+    coalesce((SELECT xmin::text::bigint FROM rucket_rows WHERE k = decode('ff', 'hex')), -1)
+FROM (SELECT * FROM rucket_head ORDER BY applied DESC, renewals DESC LIMIT 1) h
+WHERE counted_at = applied
+"""
+
+SKIP_ROWS: Final = b"""
+SELECT k FROM rucket_rows WHERE k > $1::bytea AND k < decode('ff', 'hex')
+ORDER BY k OFFSET $2::bigint - 1 LIMIT 1
+"""
+COUNT_ROWS: Final = b"""
+SELECT count(*) FROM rucket_rows WHERE k > $1::bytea AND k < decode('ff', 'hex')
+"""
+
+CORRECT_ROW_COUNT: Final = b"""
+WITH fence AS (
+    UPDATE rucket_head
+    SET row_count = row_count + $3::bigint, counted_xid = txid_current() % 4294967296
+    WHERE id = 1 AND term_id = $1::bytea AND counted_xid = $2::bigint AND counted_at = applied
+    RETURNING 1
+)
+INSERT INTO rucket_rows SELECT decode('ff', 'hex'), '', '' FROM fence
+ON CONFLICT (k) DO UPDATE SET v = excluded.v
+RETURNING 1
+"""
+
+FORGET_ROW_COUNT: Final = b"UPDATE rucket_head SET counted_at = -1 WHERE id = 1"
 
 _LOAD: Final = b"""
 fence AS (

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.database.binding import ID_SIZE_BYTES, read_binding
-from rucket.database.completeness import require_complete
+from rucket.database.completeness import require_all_rows
 from rucket.database.history import RolledBackError, contains, require_active
 from rucket.database.local_copy import local_mark
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
@@ -173,7 +173,7 @@ def _keep_only_blobs(node: StoppedNode) -> None:
 
 
 def _take_metadata(node: StoppedNode, head: Head) -> int:
-    require_complete(node.database)
+    require_all_rows(node.database)
     staging, disk = node.subdirectory(_STAGING), node.directory.disk
     for path, entries in (
         (posixpath.dirname(staging.index), layout.INDEX),

@@ -40,17 +40,21 @@ def recover(node: StoppedNode, *, is_confirmed: bool) -> str:
         )
     _check_recoverable(bound, head)
     require_complete(node.database)
-    if head.status is Status.ACTIVE and contains(node.database, head, bound):
+    missing_count = node.database.count_missing_rows()
+    if not missing_count and head.status is Status.ACTIVE and contains(node.database, head, bound):
         return f"The database contains everything that node {node.name} has recorded."
     if not is_confirmed:
         return (
             f"The database is at log record {head.mark.position:,} in term {head.mark.term}. Node "
             f"{node.name} has recorded {bound.position:,} in term {bound.term}. All changes that "
             "the database lacks would be LOST."
+            + (f" The restore has also omitted {missing_count:,} rows." if missing_count else "")
         )
-    if head.status is Status.ROLLED_BACK or head.mark.cluster_id <= bound.cluster_id:
+    is_lossy = head.status is Status.ROLLED_BACK or (missing_count and head.status is Status.ACTIVE)
+    if is_lossy or head.mark.cluster_id <= bound.cluster_id:
         head = _begin_history(node, bound, head)
     if head.status is Status.LOADING:
+        node.database.forget_row_count()
         # These jobs could destroy the blobs of lost writes, or the backups that contain them.
         pauses = {
             stored_key(Table.STREAMS, PAUSED[job].row_key()): (b"", b"") for job in DELETING_JOBS

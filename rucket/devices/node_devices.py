@@ -29,6 +29,7 @@ from rucket.model.errors import (
     DeviceError,
     FilePermissionError,
     OperatingError,
+    StorageFullError,
 )
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.metrics.device_metrics import DeviceState, UnsyncedMetrics
@@ -55,10 +56,12 @@ from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
+from rucket.store.blobs.ownership import BlobOwnership
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
+from rucket.store.blobs.quarantine_drain import QuarantineDrain
 from rucket.store.blobs.rescue import DeviceRescue
 from rucket.store.sync_strategy import ALWAYS
 
@@ -154,6 +157,9 @@ def prepare_node_devices(
     node = device_owner(identity.node_id, host)
     draining = [str(device.path) for device in storage.devices if device.draining]
     prepare_devices(disk, directory.devices, node, paths, random, draining)
+    if member is not None:
+        with suppress(StorageFullError):
+            BlobOwnership(disk, directory.devices.flags, random).prepare()
 
 
 def device_owner(node_id: str, host: Host = SYSTEM_HOST) -> DeviceOwner:
@@ -403,6 +409,7 @@ class DeviceDrainer:
         *,
         is_one_machine: bool = False,
         is_counted: IsCounted = lambda _file_id, _header: False,
+        is_surplus: Callable[[BlobId], bool] = lambda _: False,
     ) -> None:
         self._advice = (
             "keep the disk attached, because the machine still uses it"
@@ -422,13 +429,20 @@ class DeviceDrainer:
             is_counted,
         )
         self._rescue = DeviceRescue(
-            number, source, devices.blobs, referenced_blobs, observer, is_counted
+            number, source, devices.blobs, referenced_blobs, observer, is_counted, is_surplus
+        )
+        self._quarantine = QuarantineDrain(
+            number, devices.quarantine, devices.blobs, referenced_blobs, observer
         )
         self._flags = devices.flags
         self._directory = directory
         self._device = device
         self._is_recorded = False
         self._holds: tuple[Hold, ...] = ()
+
+    @property
+    def _has_moved_blobs(self) -> bool:
+        return self._drain.is_empty or self._rescue.is_complete
 
     def holds(self) -> tuple[Hold, ...]:
         """Returns the reason why blobs stay on the device, if any. Thread-safe."""
@@ -446,8 +460,15 @@ class DeviceDrainer:
             self._hold("has been declared lost, so its blobs cannot be moved")
             return 0
         is_failed = self._flags.has(number, DeviceFlag.FAILED)
-        size_bytes = self._rescue.step() if is_failed else self._drain.step()
-        if (self._drain.is_empty or self._rescue.is_complete) and not self._is_recorded:
+        work: DeviceDrain | DeviceRescue | QuarantineDrain = (
+            self._rescue if is_failed else self._drain
+        )
+        size_bytes = 0 if self._has_moved_blobs else work.step()
+        # The quarantine comes last, because the scrubber adds to it until the device is empty.
+        if self._has_moved_blobs:
+            work = self._quarantine
+            size_bytes += work.step()
+        if self._quarantine.is_complete and not self._is_recorded:
             record_drained(self._directory.disk, self._directory.devices, number)
             self._is_recorded = True
             _logger.info(
@@ -457,7 +478,7 @@ class DeviceDrainer:
                 "has been fully copied to other devices" if is_failed else "is empty",
                 self._advice,
             )
-        count = (self._rescue if is_failed else self._drain).stuck_count
+        count = work.stuck_count
         problem = f"has blobs or segments that are damaged, locked or waiting for repair: {count}"
         self._hold(problem if count else "")
         return size_bytes
@@ -620,7 +641,7 @@ def open_node_devices(
         number: FileQuarantine(by_number[number].packed.disk, by_number[number], path)
         for number, path in directories.items()
     }
-    quarantine = NodeQuarantine(node_blobs.holder_of, quarantines)
+    quarantine = NodeQuarantine(node_blobs.holder_of, quarantines, node_blobs.own)
     draining = tuple(
         known for known in registry if known.use in (DeviceUse.DRAINING, DeviceUse.DRAINED)
     )

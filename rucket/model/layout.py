@@ -136,7 +136,9 @@ _STATE: Final = Layout(
     },
 )
 WATERMARKS: Final = Layout(f"(?:gateway|backup)-{_hex(16)}")
-DEVICE_FLAGS: Final = Layout(r"[0-9]+(?:\.[0-9]+)?\.(?:failed|lost|returned)|registry\.lock")
+DEVICE_FLAGS: Final = Layout(
+    r"[0-9]+(?:\.[0-9]+)?\.(?:failed|lost|returned)|(?:registry|blobs)\.lock"
+)
 # Earlier releases kept the files of the Prometheus client's multiprocess mode here.
 METRICS: Final = Layout(
     _replaceable(r"(?:status|monitor)\.json")

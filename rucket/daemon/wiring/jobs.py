@@ -127,6 +127,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             on_replaced=ports.devices.quarantine.retire_replaced,
             on_unrecoverable=context.singleton(SuspectQueue).add,
             is_converting=ports.is_converting,
+            reinstate=ports.devices.quarantine.reinstate,
         )
     copies = build_old_device_copies(ports, freshness)
 

@@ -354,6 +354,7 @@ def build_replica_repair(
     on_replaced: Callable[[BlobId], None] = lambda _: None,
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None,
     is_converting: Callable[[], bool] = lambda: False,
+    reinstate: Callable[[BlobId], Sequence[BlobId]] = lambda _: (),
 ) -> ReplicaParts:
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
@@ -379,6 +380,7 @@ def build_replica_repair(
         on_unrecoverable=on_unrecoverable,
         available_bytes=partial(_repair_space_bytes, settings, resources, local),
         is_converting=is_converting,
+        reinstate=reinstate,
     )
     repairer = ReplicaRepairer(ports)
     scanned = open_node_devices(

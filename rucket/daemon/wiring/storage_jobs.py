@@ -297,6 +297,13 @@ def _build_drain(
             ports.devices.blobs, ports.cluster.members, ports.context.clock, file_id, header
         )
 
+    def is_surplus(file_id: BlobId) -> bool:
+        if ports.cluster is None:
+            return False
+        from rucket.cluster.blobs import surplus_removal
+
+        return surplus_removal.is_surplus(ports.devices.blobs, ports.cluster.members, file_id)
+
     drains = [
         DeviceDrainer(
             ports.devices,
@@ -307,6 +314,7 @@ def _build_drain(
             ports.is_converting,
             is_one_machine=settings.is_one_machine,
             is_counted=is_counted,
+            is_surplus=is_surplus,
         )
         for device in ports.devices.draining
     ]

@@ -108,7 +108,7 @@ def test_a_drain_that_cannot_finish_reports_a_hold(start, flag):
     node.overwrite(copies[0][0], 1000, b"damage")
     flags = SimpleNamespace(has=lambda _, wanted: wanted is flag)
     drainer = DeviceDrainer(
-        SimpleNamespace(by_number=node.devices, blobs=node.blobs, flags=flags),
+        SimpleNamespace(by_number=node.devices, blobs=node.blobs, flags=flags, quarantine=None),
         SimpleNamespace(number=0, path="/disk"),
         None,
         lambda prefix: (each for each, _ in copies if each.startswith(prefix)),

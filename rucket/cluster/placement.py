@@ -114,12 +114,15 @@ class Policy(NamedTuple):
         is_nested: Whether replicas are also spread over the smaller failure domains within those
             that `rule` names. This is False until the cluster has agreed on a policy.
         is_per_disk: Whether a node may get one fragment of a new blob for each of its disks.
+        kept_tolerance: The number of nodes and of disks that a new blob must be able to lose
+            (`rucket.state.kept_tolerance`). It does not affect the holders of any blob.
     """
 
     rule: Rule = Rule.REPLICATED
     replica_count: int = DEFAULT_REPLICA_COUNT
     is_nested: bool = False
     is_per_disk: bool = False
+    kept_tolerance: tuple[int, int] = (0, 0)
 
 
 class Tolerance(NamedTuple):
@@ -127,6 +130,10 @@ class Tolerance(NamedTuple):
 
     node_count: int
     disk_count: int
+
+    def covers(self, other: tuple[int, int]) -> bool:
+        """Returns whether neither count is below that of another tolerance."""
+        return self.node_count >= other[0] and self.disk_count >= other[1]
 
 
 def parse_location(text: str) -> dict[str, str]:
@@ -167,12 +174,19 @@ def nodes_hold_subset(node_count: int, choice: PlacementChoice | None, disk_coun
     )
 
 
-def agreed_policy(choice: PlacementChoice | None) -> Policy | None:
+def agreed_policy(
+    choice: PlacementChoice | None, kept_tolerance: tuple[int, int] = (0, 0)
+) -> Policy | None:
     """Returns the policy that the cluster has agreed on, or None if there is none yet."""
     if choice is None:
         return None
-    rule = Rule(choice.rule)
-    return Policy(rule, choice.copy_count, is_nested=True, is_per_disk=choice.is_per_disk)
+    return Policy(
+        Rule(choice.rule),
+        choice.copy_count,
+        is_nested=True,
+        is_per_disk=choice.is_per_disk,
+        kept_tolerance=kept_tolerance,
+    )
 
 
 class ClusterMap:
@@ -228,7 +242,7 @@ class ClusterMap:
         disk_counts = [node.disk_count for node in self.nodes]
         # During an upgrade, the result must equal that of the releases without fragments per disk.
         has_disks = self.policy.is_per_disk or max(disk_counts, default=1) > 1
-        fields = [self.policy, nodes, disk_counts] if has_disks else [self.policy[:3], nodes]
+        fields = [self.policy[:4], nodes, disk_counts] if has_disks else [self.policy[:3], nodes]
         return crc32c(msgspec.json.encode(fields))
 
     def with_nodes(self, nodes: Iterable[ClusterNode]) -> ClusterMap:
@@ -285,6 +299,12 @@ class ClusterMap:
             if (per_node is None or profile > per_node)
             and self.can_place(profile, self.slot_count_for(profile))
         ]
+        if self.policy.is_per_disk and any(kept := self.policy.kept_tolerance):
+            if self.tolerance(per_node).covers(kept):
+                # More parity alone would rewrite every blob, and would only cost space.
+                data_count = per_node.data_count if per_node else 1
+                per_disk = [each for each in per_disk if each.data_count > data_count]
+            per_disk = [each for each in per_disk if self.tolerance(each).covers(kept)]
         return per_disk * self.policy.is_per_disk + ([per_node] if per_node else [])
 
     def slot_count_for(self, profile: Profile) -> int:

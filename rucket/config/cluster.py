@@ -139,6 +139,9 @@ class ClusterSettings(Section):
             but may survive the loss of only one node. ``auto`` keeps the layout of an existing
             cluster, and selects ``disk`` for a new cluster. A change takes effect once all nodes
             have the same value, and re-encodes the large objects.
+        accepted_tolerance: the number of node failures that large objects must still survive after
+            disks are added. With 0, an added disk never lowers the number of nodes or disks that
+            may fail, even if a wider layout would save space.
         fragments_from_bytes: minimum size of objects and parts that are erasure-coded.
         local_reads: serve a GET or HEAD with ``x-rucket-consistency: local`` from this node's
             metadata, which works even without a quorum. Objects and permissions may be stale.
@@ -180,6 +183,7 @@ class ClusterSettings(Section):
     encrypt_bulk_data: bool = True
     tls_only: bool = False
     active_secrets: ActiveSecrets = (INITIAL_SECRET,)
+    accepted_tolerance: int = Field(default=0, ge=0, le=16)
 
     @field_validator("levels")
     @classmethod

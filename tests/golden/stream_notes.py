@@ -22,7 +22,7 @@ from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.grant_order import DeliveryProgress, PendingChanges
 from rucket.model.messages.comparison_messages import Horizon
 from rucket.model.messages.refetch_messages import CheckRequest, DataStatus
-from rucket.model.records import BucketInfo, StreamPosition, VersionName
+from rucket.model.records import BucketInfo, PlacementChoice, StreamPosition, VersionName
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service import suspect_blobs
@@ -50,7 +50,7 @@ from rucket.service.region_support import (
     regions_without_guarantees,
     regions_without_iam_records,
 )
-from rucket.state import job_controls
+from rucket.state import job_controls, kept_tolerance
 from rucket.state.changes import EntityChange
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import Audited, NoteStream
@@ -78,6 +78,8 @@ _POSITION = StreamPosition(9, HLC)
 _CHECK = refetch.Check.DIGESTS
 _LOST = refetch.LostVersion(7, "bucket", "a/1", _VERSION, (ID,), "unreachable", 3)
 _COMPARISON = replication.PendingComparison("bucket", "a/1", HLC, since_hlc=HLC + 1)
+
+_CHOICE = PlacementChoice("replicated", 3, is_per_disk=True)
 
 
 class Region:
@@ -512,6 +514,12 @@ KINDS_OF_NOTES = (
         "start/",
         lambda r: r.apply(job_controls.start_job(ID, "scrub")),
         lambda r: job_controls.read_job_controls(r.index),
+    ),
+    Kind(
+        "placement",
+        "tolerance",
+        lambda r: r.apply(kept_tolerance.keep_tolerance(ID, _CHOICE, (2, 4))),
+        lambda r: kept_tolerance.kept_tolerance(r.index, _CHOICE),
     ),
     Kind(
         "audit/file",

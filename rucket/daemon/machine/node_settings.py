@@ -55,6 +55,7 @@ class MachineCluster(ClusterSettings):
         defaults = {
             "level": plan.level,
             "fragments_per": FragmentsPer.DISK,
+            "accepted_tolerance": 1,  # The machine's layout provides its tolerance.
             "weight": len(plan.nodes[name]),
         }
         cluster = cls.model_validate({**defaults, **given, **identity})

@@ -15,6 +15,7 @@ import msgspec
 from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
 from rucket.config.cluster import add_node_command
 from rucket.daemon.membership.disk_reporter import DiskReporter
+from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
 from rucket.model.encoding.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION, SLOTS_VERSION
@@ -25,6 +26,7 @@ from rucket.service.admin.undelivered_events import why_events_need
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
+from rucket.state.kept_tolerance import kept_tolerance
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 
 if TYPE_CHECKING:
@@ -106,7 +108,8 @@ def read_cluster(
     nodes = current_nodes(index, cluster, voters)
     with index.snapshot() as snapshot:
         is_rebalancing_enabled = snapshot.get(Table.META, REBALANCE_PAUSED) is None
-        policy = agreed_policy(agreed_placement(snapshot).choice)
+        choice = agreed_placement(snapshot).choice
+        policy = agreed_policy(choice, kept_tolerance(snapshot, choice))
         return KnownCluster(nodes, is_rebalancing_enabled, policy, cluster_version(snapshot))
 
 
@@ -145,6 +148,7 @@ async def publish_node_settings(
     """
     name = cluster.node_id
     disks = None if count_disks is None else DiskReporter(context.tasks, context.clock, count_disks)
+    keeper = ToleranceKeeper(context, index, cluster)
     is_new: bool | None = None
     started_s: float | None = None
     reported: PlacementChoice | None = None
@@ -196,9 +200,13 @@ async def publish_node_settings(
             change: ChangeClusterNode | DeclarePlacement | None = _node_change(
                 desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag
             )
+            has_reported = True
             if change is None and disks is not None and version >= SLOTS_VERSION:
-                change = await disks.change(nodes[name])
-            if change is None and version >= HOST_DOMAINS_VERSION:
+                await keeper.apply_setting()
+                report = await disks.change(nodes[name])
+                change = report and await keeper.check(report, nodes[name])
+                has_reported = disks.has_counted
+            if change is None and has_reported and version >= HOST_DOMAINS_VERSION:
                 change = _placement_declaration(choice, nodes[name], placement)
             if placement.choice != reported:
                 reported = placement.choice

@@ -40,6 +40,11 @@ class DiskReporter:
         self._is_counting = False
         self._reduced_s = float("-inf")
 
+    @property
+    def has_counted(self) -> bool:
+        """Whether the disks have been counted at least once."""
+        return self._counts is not None
+
     async def change(self, recorded: ClusterNode) -> ChangeClusterNode | None:
         """Returns the command that updates the row, or None if no update is due."""
         if not self._is_counting:  # A hanging disk must occupy only a single thread.

@@ -11,6 +11,7 @@ from rucket.cluster.placement import INITIAL_POLICY, ClusterMap, agreed_policy, 
 from rucket.ports.index import Table
 from rucket.service.admin.problems import is_fresh
 from rucket.state.inspection.recount import all_rows
+from rucket.state.kept_tolerance import kept_tolerance
 from rucket.state.rows import STATISTICS, agreed_placement, cluster_nodes
 
 if TYPE_CHECKING:
@@ -109,5 +110,6 @@ def reencoding_for(context: GatewayContext, nodes: Sequence[ClusterNode]) -> Ree
 
 def read_cluster_map(snapshot: Snapshot, *, include_out: bool = False) -> ClusterMap:
     """Returns the current placement, which by default omits the nodes that are marked out."""
-    policy = agreed_policy(agreed_placement(snapshot).choice) or INITIAL_POLICY
+    choice = agreed_placement(snapshot).choice
+    policy = agreed_policy(choice, kept_tolerance(snapshot, choice)) or INITIAL_POLICY
     return ClusterMap(placement_nodes(cluster_nodes(snapshot), include_out=include_out), policy)

@@ -100,7 +100,7 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
         await node.commits.commit(RaiseClusterVersion(b"v" * 16, 3))
         wanted = PlacementChoice("zone-aware", 4)
         assert await describe(cluster) == ("zone=z,host=h", wanted)
-        assert read_cluster(node.index, cluster).policy == (Rule.ZONE_AWARE, 4, True, False)
+        assert read_cluster(node.index, cluster).policy[:4] == (Rule.ZONE_AWARE, 4, True, False)
 
         await node.commits.commit(ChangeClusterNode(b"b" * 16, "b", "10.0.0.2:9002"))
         assert await describe(cluster.model_copy(update={"copies": 2})) == ("zone=z,host=h", wanted)

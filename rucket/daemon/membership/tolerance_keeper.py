@@ -1,0 +1,136 @@
+"""Keeps an added disk from lowering the number of nodes or disks that may fail.
+
+More disks allow a wider erasure coding profile, which may put several fragments on one node. Before
+a node reports such a disk, it records the current tolerance. `ClusterMap` then offers only the
+profiles that keep this tolerance, both to new writes and to re-encoding.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.cluster.placement import ClusterMap, Tolerance, agreed_policy, placement_nodes
+from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.ports.index import Table
+from rucket.service.commits import new_commit_id
+from rucket.state.cluster_version import cluster_version
+from rucket.state.kept_tolerance import keep_tolerance, kept_tolerance
+from rucket.state.rows import agreed_placement, cluster_nodes
+from rucket.state.rules.cluster_rules import NODE_COUNT_MIN
+
+if TYPE_CHECKING:
+    from rucket.cluster.erasure import Profile
+    from rucket.config.cluster import ClusterSettings
+    from rucket.model.records import AgreedPlacement, ClusterNode
+    from rucket.ports.index import IndexReader, Snapshot
+    from rucket.service.context import ServiceContext
+    from rucket.state.commands import ChangeClusterNode
+
+_logger = logging.getLogger(__name__)
+
+
+class ToleranceKeeper:
+    """Checks this node's reports of its disks before they are committed."""
+
+    def __init__(
+        self, context: ServiceContext, index: IndexReader, cluster: ClusterSettings
+    ) -> None:
+        self._context = context
+        self._index = index
+        self._cluster = cluster
+        self._has_warned = False
+
+    async def apply_setting(self) -> None:
+        """Lowers the recorded tolerance to `cluster.accepted_tolerance`."""
+        with self._index.snapshot() as snapshot:
+            choice = agreed_placement(snapshot).choice
+            kept = Tolerance(*kept_tolerance(snapshot, choice))
+        if choice is not None and self._required(kept) != kept:
+            command = keep_tolerance(new_commit_id(self._context), choice, self._required(kept))
+            await self._context.commits.commit(command)
+
+    async def check(
+        self, report: ChangeClusterNode, recorded: ClusterNode
+    ) -> ChangeClusterNode | None:
+        """Returns the report that may be committed, after recording the tolerance if necessary."""
+        context = self._context
+        if (report.disk_count or 0) <= recorded.disk_count:
+            return report
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
+        with self._index.snapshot() as snapshot:
+            placement, version = agreed_placement(snapshot), cluster_version(snapshot)
+            policy = agreed_policy(placement.choice, kept_tolerance(snapshot, placement.choice))
+            nodes = placement_nodes(cluster_nodes(snapshot), include_out=True)
+        if placement.choice is None or policy is None or not policy.is_per_disk:
+            return report
+        if await self._is_forming(placement):
+            return report
+        grown = [
+            msgspec.structs.replace(each, disk_count=report.disk_count)
+            if each.name == recorded.name
+            else each
+            for each in nodes
+        ]
+        preferred = self._cluster.redundancy.fragments
+        before, after = await context.tasks.run_blocking(
+            lambda: [_tolerance(ClusterMap(each, policy), preferred) for each in (nodes, grown)]
+        )
+        required = self._required(before)
+        if after.covers(required):
+            return report
+        self._warn(before, after)
+        if version < GUARANTEES_VERSION:  # Nodes of earlier releases would ignore the record.
+            return _without_new_disks(report, recorded)
+        command = keep_tolerance(new_commit_id(context), placement.choice, required)
+        await context.commits.commit(command)
+        return report
+
+    def _required(self, current: Tolerance) -> Tolerance:
+        accepted = self._cluster.accepted_tolerance
+        return Tolerance(min(current.node_count, accepted), 0) if accepted else current
+
+    async def _is_forming(self, placement: AgreedPlacement) -> bool:
+        """Returns whether the nodes of a new or restored cluster are making their first reports.
+
+        A node declares its placement settings only after it has reported its disks.
+        """
+        if self._cluster.node_id in placement.by_node:
+            return False
+        is_established = len(placement.by_node) >= NODE_COUNT_MIN
+        return not (is_established and await self._context.index.look_up(_has_blobs))
+
+    def _warn(self, before: Tolerance, after: Tolerance) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            _logger.warning(
+                "this node has more disks now, but the cluster does not use the widest possible "
+                "layout. That layout would survive the loss of %d nodes or %d disks, instead of "
+                "%d nodes or %d disks. To accept this and save space, set "
+                "cluster.accepted_tolerance to %d on any node",
+                *after,
+                *before,
+                after.node_count,
+            )
+
+
+@lru_cache(maxsize=2)
+def _tolerance(cluster_map: ClusterMap, preferred: Profile | None) -> Tolerance:
+    return cluster_map.tolerance(preferred and cluster_map.profile_for(preferred))
+
+
+def _has_blobs(snapshot: Snapshot) -> bool:
+    return bool(snapshot.scan(Table.BLOB_REFERENCES, b"", None, 1))
+
+
+def _without_new_disks(
+    report: ChangeClusterNode, recorded: ClusterNode
+) -> ChangeClusterNode | None:
+    count = min(report.writable_disk_count or 0, recorded.disk_count)
+    if recorded.disk_count == 1 or count == recorded.writable_disk_count:
+        return None
+    return msgspec.structs.replace(report, disk_count=None, writable_disk_count=count)

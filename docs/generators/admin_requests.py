@@ -313,7 +313,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_admin/v1/cluster-secrets",
             (
                 "Returns the `state` of a [change of the cluster secret]"
-                "(../guides/cluster.md#rotating-the-peer-key), and the secret IDs of all `nodes`."
+                "(../guides/cluster.md#changing-the-secret), and the secret IDs of all `nodes`."
             ),
             None,
         ),

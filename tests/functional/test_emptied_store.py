@@ -131,7 +131,9 @@ def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildabl
         body = client.get_object(Bucket="bucket", **kept)["Body"].read()
 
         for each in others:  # Each delete takes a block of the log.
-            client.delete_object(Bucket="bucket", **each)
+            # Fast deletes can use up the reserve between two flushes, and then get 503.
+            request = partial(client.delete_object, Bucket="bucket", **each)
+            wait_until(request, "deletes continue", timeout_s=30, retry_on=(ClientError,))
 
         await_write(client, 4 * MIB)
         checkpoints = str(server.data_dir / "checkpoints")

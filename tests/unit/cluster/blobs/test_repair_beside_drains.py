@@ -10,13 +10,13 @@ from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.store.blobs.draining import copy_blob
 from rucket.store.blobs.failover_readers import UNREADABLE
-from tests.unit.cluster.blobs.test_replacing_damaged_copies import (
+from tests.unit.cluster.blobs.damaged_holder import (
     DATA,
     REPLICAS,
     Holder,
     store_fragments,
 )
-from tests.unit.cluster.blobs.test_slots import running_store
+from tests.unit.cluster.blobs.slot_store import running_store
 from tests.unit.cluster.loopback_cluster import damage, read, running_cluster, write
 
 

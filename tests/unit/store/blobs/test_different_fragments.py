@@ -11,10 +11,15 @@ from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.draining import DeviceDrain, copy_blob
 from rucket.store.blobs.rescue import DeviceRescue
+from tests.unit.store.blobs.drain_jobs import (
+    REBUILT,
+    SIZE_BYTES,
+    STALE,
+    IgnoredProgress,
+    remaining_fragments,
+    start,
+)
 from tests.unit.store.blobs.replica_node import ReplicaNode
-
-SIZE_BYTES = 400_000
-REBUILT, STALE = b"r" * SIZE_BYTES, b"s" * SIZE_BYTES
 
 
 @pytest.fixture(params=[1, 2], ids=["one-slot", "two-slots"])
@@ -29,14 +34,6 @@ def node(tmp_path):
         yield node
 
 
-class _IgnoredProgress:
-    def moved(self, size_bytes):
-        pass
-
-    def passed(self, skipped_count):
-        pass
-
-
 def store(node, file_id, *bodies):
     for number, body in enumerate(bodies):
         node.devices[number].store_replicas([(file_id, body)])
@@ -49,7 +46,7 @@ def damage_first_device(node, offset):
 
 
 def drain(node, number=1, *, is_counted=True):
-    source, progress = node.devices[number], _IgnoredProgress()
+    source, progress = node.devices[number], IgnoredProgress()
     job = DeviceDrain(
         number, source, node.blobs, lambda _: iter(()), progress, is_counted=lambda *_: is_counted
     )
@@ -142,7 +139,7 @@ def test_a_rescue_copies_a_unique_fragment_once_the_duplicate_is_gone(node, file
     def referenced(prefix):
         return iter([blob_of(file_id)] if blob_of(file_id).startswith(prefix) else [])
 
-    job = DeviceRescue(1, node.devices[1], node.blobs, referenced, _IgnoredProgress())
+    job = DeviceRescue(1, node.devices[1], node.blobs, referenced, IgnoredProgress())
     for _ in range(10):
         job.step()
     assert (job.is_complete, job.stuck_count) == (False, 1)
@@ -208,30 +205,6 @@ def test_all_processes_count_the_same_fragment_after_a_disk_returns(tmp_path, fi
 def wide_node(tmp_path):
     with closing(ReplicaNode(tmp_path, {0: 1, 1: 1, 2: 1}, draining=[2])) as node:
         yield node
-
-
-def start(job_type, node, file_id):
-    """Returns a job for device 2, in a cluster where only the stale fragment is a duplicate."""
-
-    def referenced(prefix):
-        return iter([blob_of(file_id)] if blob_of(file_id).startswith(prefix) else [])
-
-    def is_counted(_file_id, header):
-        return STALE.startswith(header)
-
-    return job_type(
-        2, node.devices[2], node.blobs, referenced, _IgnoredProgress(), is_counted=is_counted
-    )
-
-
-def remaining_fragments(job, node, file_id):
-    """Finishes a job, and returns the first byte of each fragment on the other devices."""
-    for _ in range(60):
-        job.step()
-    assert job.is_empty if isinstance(job, DeviceDrain) else job.is_complete
-    return [
-        each for number, each in node.blobs.headers_by_device(file_id, 1).items() if number != 2
-    ]
 
 
 @pytest.mark.parametrize("job_type", [DeviceDrain, DeviceRescue])

@@ -14,14 +14,14 @@ from rucket.store.blobs.blob_ids import new_coded_blob_id, new_file_blob_id
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
 from rucket.store.blobs.rescue import DeviceRescue
-from tests.unit.store.blobs.replica_node import ReplicaNode
-from tests.unit.store.blobs.test_different_fragments import (
+from tests.unit.store.blobs.drain_jobs import (
     REBUILT,
     STALE,
-    _IgnoredProgress,
+    IgnoredProgress,
     remaining_fragments,
     start,
 )
+from tests.unit.store.blobs.replica_node import ReplicaNode
 
 
 @pytest.fixture(params=[1, 2], ids=["one-slot", "two-slots"])
@@ -47,7 +47,7 @@ def drain(node, *, is_counted=False):
         node.devices[2],
         node.blobs,
         lambda _: iter(()),
-        _IgnoredProgress(),
+        IgnoredProgress(),
         is_counted=lambda *_: is_counted,
     )
     return run(job)
@@ -199,7 +199,7 @@ def test_a_fragment_that_another_node_has_taken_does_not_block_the_rescue(node):
     def referenced(prefix):
         return (each for each in [blob_of(file_ids[0])] if each.startswith(prefix))
 
-    progress = _IgnoredProgress()
+    progress = IgnoredProgress()
     job = DeviceRescue(
         2, node.devices[2], node.blobs, referenced, progress, is_surplus=surplus.__contains__
     )

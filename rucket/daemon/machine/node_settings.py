@@ -139,7 +139,8 @@ def worker_count(settings: Settings, store: Store, name: str) -> int:
 def memory_share(settings: Settings, store: Store) -> MemoryShare:
     """Returns the processes of all nodes of the machine."""
     names = store.layout.nodes
-    return MemoryShare(sum(worker_count(settings, store, name) for name in names), len(names))
+    workers = sum(worker_count(settings, store, name) for name in names)
+    return MemoryShare(workers, len(names), settings.server.memory_share.peer_region_count)
 
 
 def node_settings(

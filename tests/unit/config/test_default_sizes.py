@@ -9,6 +9,7 @@ import pytest
 from rucket.config import default_sizes
 from rucket.config.settings import ServerSettings, Settings
 from rucket.runtime.container_limits import ContainerLimits
+from tests.support.paths import REPOSITORY
 
 MIB = 1024 * 1024
 
@@ -83,3 +84,10 @@ def test_each_other_region_raises_the_minimum(monkeypatch):
 
     assert "needs at least 704 MiB" in server.memory_share.describe_shortage()
     assert (server.cache_percent, server.body_memory_bytes_max) == (5, 16 * MIB)
+
+
+@pytest.mark.parametrize("node_count", [1, 3, 5])
+def test_the_manual_states_the_minimum_that_the_server_checks(node_count):
+    needed_mib = default_sizes.MemoryShare(node_count, node_count)._needed_bytes() // MIB
+
+    assert f" {needed_mib:,} MiB" in (REPOSITORY / "docs/guides/layouts.md").read_text()

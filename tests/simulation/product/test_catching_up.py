@@ -85,7 +85,10 @@ def test_a_region_with_old_state_serves_no_deleted_object_or_key(writer, take):
     run((1, 1), course, Feature.IAM)
 
 
-def test_a_snapshot_that_was_cut_off_stops_serving_when_it_meets_a_peer():
+def test_a_snapshot_that_was_cut_off_stops_serving_when_it_meets_a_peer(monkeypatch):
+    # The evidence is a reused position, which must still be in the log.
+    monkeypatch.setattr("tests.simulation.product.servers._BACKLOG_BYTES_MAX", (1024**3,) * 3)
+
     async def course(deployment, workload):
         home, old = deployment.regions.values()
         state = await old_state.take_snapshot(deployment, old)

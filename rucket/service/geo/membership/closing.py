@@ -109,9 +109,10 @@ async def check_report(
     is_mutual = context.index.read(lambda snapshot: OUTDATED.exists(snapshot, stream))
     if closure.reason == Reason.OUTDATED and is_mutual:
         # Both regions have kept serving. Closing both would leave the clients without a region.
-        await store_notes(context, stream, OUTDATED.deletion())
+        # The opening comes first, or a concurrent check would find neither note.
         opening = Opening(closure.reason, 0, closure.claimed_hlc)
         await store_notes(context, STREAM, OPENING.update(opening))
+        await store_notes(context, stream, OUTDATED.deletion())
     else:
         # A peer can report the loss before a restored region has joined.
         is_restored = context.index.read(partial(may_rejoin, now_ms=context.clock.wall_ms()))

@@ -147,7 +147,11 @@ def test_a_ci_job_publishes_only_from_the_trusted_branch(company: Company, home:
     fork.type(job)
 
     assert company.admin.type("aws s3 cp s3://artifacts/build.txt -").out == "build 1\n"
-    assert company.admin.type(COMMANDS[REVOKE][0]).out.count("revoked") == 4
+    # Only a subject that has signed in can be revoked.
+    revoke = COMMANDS[REVOKE][0].replace(
+        "https://login.example.com --subject alice", f"{company.ci_url} --subject {subject}main"
+    )
+    assert company.admin.type(revoke).out.count("revoked") == len(revoke.strip().splitlines())
 
 
 def test_the_role_of_a_pod_and_a_narrowed_session_are_created(company: Company) -> None:

@@ -9,8 +9,12 @@ from pathlib import Path
 
 _ROOT = Path(__file__).parent.parent
 _FORBIDDEN_NAMES = {"utils", "helpers", "common", "manager", "misc", "core"}
-# These modules are imported from outside: the command line, and an alias for a released name.
-_ENTRY_POINTS = {"rucket.cli.main", "rucket.cluster.fitting"}
+# These modules are imported from outside: the command line, and aliases for released names.
+_ENTRY_POINTS = {
+    "rucket.cli.main",
+    "rucket.cluster.fitting",
+    "rucket.jobs.bucket_replication.logged_changes",
+}
 
 
 def _tracked(pattern: str) -> list[Path]:

@@ -458,3 +458,20 @@ def test_a_bucket_without_versions_isn_t_replicated(servers):
 
     with pytest.raises(ClientError, match="Versioning must be 'Enabled'"):
         replicate(client, "plain", replication_rule("arn:aws:s3:right::any"))
+
+
+def test_the_status_reports_that_an_idle_target_has_caught_up(servers):
+    client = _client(servers[0])
+    create_versioned(client, "idle", "idle-there")
+    replicate(client, "idle", replication_rule("arn:aws:s3:::idle-there"))
+    client.put_object(Bucket="idle", Key="key", Body=b"data")
+    _wait(lambda: _status(client, "idle", "key"), "COMPLETED")
+
+    def status():
+        options = ("-c", str(servers[0].config_path))
+        header, row = run_rucket(
+            "admin", "replication", "status", "idle", *options
+        ).stdout.splitlines()
+        return row[header.index("CAUGHT UP") :].split()[0]
+
+    _wait(status, "yes")

@@ -28,8 +28,8 @@ from rucket.state.rows import find_bucket
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
+    from rucket.service.bucket_replication.logged_changes import LoggedChange
     from rucket.state.commands import StreamNote
 
 _FAILURES_MAX: Final = 8

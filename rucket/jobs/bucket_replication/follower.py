@@ -20,12 +20,6 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.bucket_replication.batches import Batch
 from rucket.jobs.bucket_replication.comparison import scan_next
-from rucket.jobs.bucket_replication.logged_changes import (
-    ChangedRules,
-    LoggedChange,
-    PositionNote,
-    logged_change,
-)
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error
@@ -33,6 +27,12 @@ from rucket.model.jobs.holds import Hold, HoldReason, Holds
 from rucket.model.objects.imports import import_end_hlc
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
+from rucket.service.bucket_replication.logged_changes import (
+    ChangedRules,
+    LoggedChange,
+    PositionNote,
+    logged_change,
+)
 from rucket.service.bucket_replication.notes import (
     COMPARISONS,
     DEFERRED,

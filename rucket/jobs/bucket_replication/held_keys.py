@@ -16,9 +16,9 @@ from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
-    from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.model.jobs.holds import Hold
     from rucket.ports.index import Snapshot
+    from rucket.service.bucket_replication.logged_changes import LoggedChange
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
 

@@ -7,9 +7,9 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.jobs.bucket_replication.logged_changes import affected_version
 from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
+from rucket.service.bucket_replication.logged_changes import affected_version
 from rucket.service.bucket_replication.notes import (
     FAILURES,
     Failure,
@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
     from rucket.jobs.bucket_replication.held_keys import HeldKeys
-    from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata, StreamPosition
     from rucket.observe.metrics.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
+    from rucket.service.bucket_replication.logged_changes import LoggedChange
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.context import ServiceContext
     from rucket.state.commands import StreamNote

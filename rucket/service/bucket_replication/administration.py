@@ -50,6 +50,8 @@ class TargetView:
         done_until_ms: Versions written before this time have been replicated or rejected.
         is_comparing: Whether existing versions are being compared with the target.
         runs_as: The ARN of the identity that limits the rules. Empty for the bucket's account.
+        is_caught_up: Whether the target is known to have accepted every acknowledged change. Only
+            `rucket.service.admin.replication_progress` can determine this.
     """
 
     target: str
@@ -57,6 +59,7 @@ class TargetView:
     is_comparing: bool
     failures: list[FailureView]
     runs_as: str = ""
+    is_caught_up: bool = False
 
 
 def get_replication_status(context: ServiceContext, name: str) -> list[TargetView]:

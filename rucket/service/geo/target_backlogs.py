@@ -63,6 +63,13 @@ async def take_over_backlogs(context: ServiceContext) -> None:
         await store_notes(context, STREAM_PREFIX + region, TAKEN_OVER.update(received_hlc))
 
 
+def may_add_comparisons(snapshot: Snapshot, settings: ServiceSettings, position_hlc: int) -> bool:
+    """Returns whether this module may still schedule work for a stream at the given position."""
+    if position_hlc < RETURNED.read(snapshot).merged_hlc:
+        return True
+    return settings.region_rank is not None and bool(_removed_regions(snapshot, settings))
+
+
 def _removed_regions(snapshot: Snapshot, settings: ServiceSettings) -> dict[str, int]:
     """Returns the received position of each removed region that has not been taken over.
 

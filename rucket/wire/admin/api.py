@@ -37,13 +37,11 @@ from rucket.service.admin.name_search import search_account_names
 from rucket.service.admin.node_safety import Check
 from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
+from rucket.service.admin.replication_progress import report_targets
 from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
 from rucket.service.authorization.admin_actions import PAUSE_AUDIT_LOG, authorize_admin_action
 from rucket.service.authorization.admin_actions import require_network as require_network  # noqa: PLC0414
-from rucket.service.bucket_replication.administration import (
-    get_replication_status,
-    retry_replication,
-)
+from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView
 from rucket.wire.admin import (
@@ -362,9 +360,7 @@ async def _simulate(context: GatewayContext, request: Request) -> Response:
 
 @routes.add("GET /_admin/v1/replication/{bucket}", "admin:GetReplicationStatus")
 async def _replication(context: GatewayContext, request: Request) -> Response:
-    return json_response(
-        {"targets": get_replication_status(context, request.path_params["bucket"])}
-    )
+    return json_response({"targets": await report_targets(context, request.path_params["bucket"])})
 
 
 @routes.add("POST /_admin/v1/replication/{bucket}/retry", "admin:RetryReplication")

@@ -38,7 +38,9 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
     CONFIRMED,
+    MISSED_ACLS,
     OUTDATED,
+    SUPERSEDED,
     TAKEN_OVER,
     LaneProgress,
 )
@@ -306,6 +308,8 @@ KINDS_OF_NOTES = (
         lambda r: OUTDATED.read(r.index, "geo/eu"),
     ),
     _plain_kind(CONFIRMED, HLC, "geo/eu"),
+    _plain_kind(SUPERSEDED, {"bucket": (HLC, HLC + 1)}, "geo/eu"),
+    _plain_kind(MISSED_ACLS, HLC, "geo/eu"),
     Kind("heard/eu", "highest", _move_back, lambda r: highest_received_hlc(r.index, "eu")),
     _plain_kind(serving.CLOSURE, serving.Closure("rolled-back", 1234, HLC)),
     _plain_kind(serving.OPENING, serving.Opening("new", 1234, HLC, is_override=True)),

@@ -10,7 +10,7 @@ from rucket.jobs.regions.window import LinkWindow
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.service.geo.compatibility.grants import without_later_grants
-from rucket.service.geo.sending.superseded import SupersededChanges
+from rucket.service.geo.progress.superseded import SupersededChanges
 from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:

@@ -37,6 +37,7 @@ from rucket.service.geo.permissions.removal_changes import (
 )
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.relayed_removals import relayed_removals
+from rucket.service.geo.progress.stream_notes import SUPERSEDED
 from rucket.state.changes import BucketChange
 from rucket.state.commands import decode_command
 from rucket.state.rules.stream_rules import stream_position
@@ -212,6 +213,9 @@ class RemovalsAhead:
         if position is None or gap != self.gap or current is not self._round:
             return None
         if current is None:
+            # The stream may not have loaded its state yet.
+            skips = ports.gateway.index.read(partial(SUPERSEDED.read, stream=ports.stream))
+            self._link.superseded.restore(skips)
             self._round = current = _Round(self._link, self._deletions.backlog_at(position), gap)
         current.backlog.skip_to(position)
         current.pending, current.pending_at_s = pending, now_s

@@ -62,6 +62,7 @@ from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
     OUTDATED,
     STATE,
+    SUPERSEDED,
 )
 from rucket.state.changes import (
     BucketChange,
@@ -138,6 +139,7 @@ class RegionStream:
         self._attempted_number = 0  # An earlier attempt may have sent the records up to here.
         self._failed_number = 0  # The stream had read up to here at its last failure.
         self._local_failure_count = 0
+        self._stored_skips: dict[str, tuple[int, int]] = {}
         self._delay_s = _RETRY_DELAY_S_MIN
 
     @property
@@ -287,6 +289,7 @@ class RegionStream:
             partial(self._tasks.run_blocking, is_reused, self._ports.log),
         )
         position, full_sync = await self._tasks.run_blocking(self._load)
+        self._link.superseded.restore(self._stored_skips)
         heard, new_sync = handshake.heard, None
         if heard is None:  # The region is new or has lost its data.
             new_sync = self._new_full_sync(position)
@@ -304,6 +307,7 @@ class RegionStream:
         with self._ports.index.snapshot() as snapshot:
             position = stream_position(snapshot, self.name)
             self._withholding.load(snapshot)
+            self._stored_skips = SUPERSEDED.read(snapshot, self.name)
             applied = StreamPosition(*applied_position(snapshot))
             self._attempted_number = applied.sequence_number
             if (state := STATE.read(snapshot, self.name)) is not None:
@@ -354,6 +358,9 @@ class RegionStream:
         connection = self._connection
         assert connection.position is not None, "the replication stream has started"
         position = connection.queue.resume_mark(connection.position)
+        is_supported = self._handshakes.peer_version >= GUARANTEES_VERSION
+        skips = self._link.superseded.summary(position.hlc) if is_supported else {}
+        has_new_skips = skips != self._stored_skips
         await self._retries.record()  # This covers every transfer that `position` has passed.
         self._update_state()
         full_sync = connection.full_sync
@@ -366,7 +373,8 @@ class RegionStream:
         is_due = is_urgent or now_s - connection.stored_at_s >= _COMMIT_INTERVAL_S
         has_recovered = self._has_recovered(position)
         has_news = has_state_changed or (connection.has_moved and is_due)
-        if not has_recovered and (recorded == connection.stored or not has_news):
+        has_news = (has_news and recorded != connection.stored) or (has_new_skips and is_due)
+        if not (has_recovered or has_news):
             return
         if self._handshakes.age_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
@@ -378,7 +386,10 @@ class RegionStream:
         if connection.stored is not None and position != connection.stored.position:
             self._local_failure_count = 0
         note = FULL_SYNC.deletion() if full_sync is None else FULL_SYNC.update(full_sync)
+        if has_new_skips:
+            confirmations.append(SUPERSEDED.update(skips) if skips else SUPERSEDED.deletion())
         await self._status.commit(position, note, *confirmations)
+        self._stored_skips = skips
         connection.stored, connection.stored_at_s, connection.heard = recorded, now_s, position
         connection.has_moved = position != connection.position
 

@@ -233,6 +233,24 @@ def test_an_overwrite_that_was_overwritten_is_reported_only_with_its_successor(s
     run_scenario(story)
 
 
+def test_a_skipped_overwrite_still_waits_for_its_successor_after_a_restart(slow):
+    async def story(regions):
+        await _begin(regions)
+        slow[b"s" * 100] = 30.0
+        slow[b"secret"] = 1.0
+        await _send(regions, "PUT /bucket/secret", "f" * 5000)
+        first_hlc = await _last_removal(regions)
+        await regions.sleep(0.8)  # The stream's offer of the first overwrite is on its way.
+        await _send(regions, "PUT /bucket/secret", "s" * 5000)
+        await regions.sleep(6)
+        regions.regions["eu"].kill_all()
+        await regions.sleep(3)
+        await _wait_until_reported(regions, first_hlc, 120)
+        assert await _shown(regions, "secret") != "secret"
+
+    run_scenario(story)
+
+
 @pytest.mark.parametrize("key", ["other", "secret"])
 def test_an_unreadable_version_delays_the_report_only_if_it_is_an_overwrite(monkeypatch, key):
     read = OutgoingChanges.read
@@ -284,6 +302,31 @@ def test_the_deletion_goes_ahead_in_place_of_a_narrowed_acl_that_cannot_be_sent(
         assert await _shown(regions, "secret") != "secret"
 
     run_scenario(story, backlog_bytes_max=1 if loss == "log" else 2**30)
+
+
+def test_the_deletion_goes_ahead_of_the_backlog_in_place_of_an_acl_after_a_restart(slow):
+    async def story(regions):
+        await regions.do("eu", "PUT /archive")
+        await _begin(regions)
+        await _send(regions, "PUT /bucket?ownershipControls=", _OWNERSHIP)
+        await regions.agree()
+        regions._ways.late_rate = 0.0
+        regions.part()
+        for number in range(30):
+            await _send(regions, f"PUT /archive/{number}", VIDEO[:5000])
+        acl = (await regions.request("eu", "GET /bucket/secret?acl=")).body.decode()
+        await _send(regions, "PUT /bucket/secret?acl=", acl)
+        await regions.do("eu", "DELETE /bucket/secret", "DELETE /bucket")
+        await regions.sleep(2)
+        slow[b"secret"] = 600.0
+        regions._ways.cut.clear()
+        await regions.sleep(10)  # The lane passes the ACL, and the deletion is on its way.
+        regions.regions["eu"].kill_all()
+        del slow[b"secret"]
+        await regions.sleep(30)
+        assert await _shown(regions, "secret") != "secret"
+
+    run_scenario(story)
 
 
 def test_removals_that_have_left_the_log_overtake_a_full_sync():

@@ -41,6 +41,7 @@ from rucket.service.geo.permissions.grant_order import (
 )
 from rucket.service.geo.progress.stream_notes import (
     LANE_PROGRESS,
+    MISSED_ACLS,
     LaneProgress,
 )
 from rucket.state.access.authorization_epoch import authorization_epoch
@@ -103,7 +104,7 @@ class RestrictionLane:
         self._gap: Gap = None
         self._is_backfilling = False
         self._removal_hlc = 0
-        self._missed_acl_hlc = 0  # The removals up to here may end versions with an unsent ACL.
+        self._missed_acl_hlc = self._stored_acl_hlc = 0  # See `MISSED_ACLS`.
         self._now_s = ports.gateway.clock.monotonic_s
         self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
@@ -238,6 +239,8 @@ class RestrictionLane:
         progress = LaneProgress(position, position.hlc)
         self._saved = LANE_PROGRESS.codec.decode(note) if note else progress
         self._peer_grants = self._saved.peer_grants
+        self._stored_acl_hlc = MISSED_ACLS.read(snapshot, ports.stream)
+        self._missed_acl_hlc = max(self._missed_acl_hlc, self._stored_acl_hlc)
         return Outbox(ports.index, ports.log, self._saved)
 
     def _read(
@@ -364,7 +367,9 @@ class RestrictionLane:
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
         age_s = self._now_s() - self._saved_at_s
         is_due = outbox.has_moved and age_s >= _REFRESH_S
-        if is_due or (age_s >= _REPORT_S and self._has_new_status(outbox)):
+        is_due |= age_s >= _REPORT_S and self._has_new_status(outbox)
+        # The position must not pass an unsent ACL before the next step has accounted for it.
+        if is_due and not outbox.may_miss_acls:
             progress = outbox.progress(report.progress.complete_hlc())
             await self._store(msgspec.structs.replace(progress, peer_grants=self._peer_grants))
             outbox.has_moved, self._saved_at_s = False, self._now_s()
@@ -384,8 +389,10 @@ class RestrictionLane:
         return has_sent or self._peer_grants != self._saved.peer_grants
 
     async def _store(self, progress: LaneProgress) -> None:
-        await self._ports.commit_notes(LANE_PROGRESS.update(progress))
-        self._saved = progress
+        hlc = self._missed_acl_hlc
+        notes = [MISSED_ACLS.update(hlc)] if hlc > self._stored_acl_hlc else []
+        await self._ports.commit_notes(LANE_PROGRESS.update(progress), *notes)
+        self._saved, self._stored_acl_hlc = progress, hlc
 
 
 def _ordered(

@@ -22,8 +22,10 @@ from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
     STREAM_PREFIX,
+    SUPERSEDED,
     outdated_note,
 )
+from rucket.service.geo.progress.superseded import SupersededChanges
 from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.dependencies import awaited_position, regions_behind
 from rucket.state.grants.pending_grants import (
@@ -107,7 +109,9 @@ def delivery_report(
         unfinished[each.bucket_name] = min(
             each.version.hlc, unfinished.get(each.bucket_name, hlc + 1)
         )
-    progress = DeliveryProgress(hlc, unfinished)
+    superseded = SupersededChanges()
+    superseded.restore(SUPERSEDED.read(snapshot, stream))
+    progress = superseded.limit(DeliveryProgress(hlc, unfinished))
     return GrantOrder(position.sequence_number, progress, read_hlc=applied_position(snapshot)[1])
 
 

@@ -70,6 +70,16 @@ FULL_SYNC: Final = Note(STREAMS, b"filling", _FULL_SYNC, None)
 _LANE: Final = packed(msgpack_decoder(LaneProgress), "the progress of a region's restrictions")
 LANE_PROGRESS: Final = Note(STREAMS, b"restrictions", _LANE, None)
 
+SUPERSEDED: Final[Note[dict[str, tuple[int, int]], dict[str, tuple[int, int]]]] = Note(
+    STREAMS, b"superseded", packed(msgpack_decoder(dict[str, tuple[int, int]])), {}
+)
+"""For each bucket, the timestamp of the first skipped change before the stream's position, and a
+bound on its successor (`rucket.service.geo.progress.superseded`).
+"""
+
+MISSED_ACLS: Final = Note(STREAMS, b"missed-acls", unsigned(8), 0)
+"""The removals up to this timestamp may end versions whose changed ACL the lane could not send."""
+
 SENT: Final = Note(STREAMS, b"told", packed(msgpack_decoder(dict[str, int])), None)
 """How far the other region has delivered its changes to each region (`RegionHandshake.told`)."""
 

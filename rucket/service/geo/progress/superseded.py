@@ -2,7 +2,8 @@
 
 A region sends only current rows. If a client overwrites a key twice, the first overwrite may never
 be sent, and the peer serves the original until the second overwrite arrives. A grant between the
-two overwrites must therefore wait for the second.
+two overwrites must therefore wait for the second. The stream stores a summary with its position,
+because it does not read the skipped change again after a restart.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from rucket.model.messages.region_messages import SentRemoval, SentVersion
 from rucket.model.records import NULL_VERSION
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.state.changes import VersionChange
 
@@ -47,6 +50,24 @@ class SupersededChanges:
         self._skipped[place] = _Skipped(
             min(known.first_hlc, hlc), max(known.last_hlc, hlc), applied_hlc
         )
+
+    def summary(self, position_hlc: int) -> dict[str, tuple[int, int]]:
+        """Returns the value of the note `SUPERSEDED` for a position of the stream."""
+        found: dict[str, tuple[int, int]] = {}
+        for (name, _), each in self._open_at(DeliveryProgress(position_hlc)):
+            if each.first_hlc <= position_hlc:
+                first_hlc, bound_hlc = found.get(name, (each.first_hlc, 0))
+                found[name] = min(first_hlc, each.first_hlc), max(bound_hlc, each.successor_hlc_max)
+        return found
+
+    def restore(self, summary: Mapping[str, tuple[int, int]]) -> None:
+        """Adds the changes of a stored summary."""
+        for name, (first_hlc, bound_hlc) in summary.items():
+            known = self._skipped.get((name, ""), _Skipped(first_hlc, first_hlc, 0))
+            self._skipped[name, ""] = known._replace(
+                first_hlc=min(known.first_hlc, first_hlc),
+                successor_hlc_max=max(known.successor_hlc_max, bound_hlc),
+            )
 
     def confirm(self, batch: Batch, sent: SentChange) -> None:
         """Records that the peer has stored a change, which may be a successor."""

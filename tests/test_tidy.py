@@ -13,6 +13,7 @@ _FORBIDDEN_NAMES = {"utils", "helpers", "common", "manager", "misc", "core"}
 _ENTRY_POINTS = {
     "rucket.cli.main",
     "rucket.cluster.fitting",
+    "rucket.daemon.cycle_collection",
     "rucket.jobs.bucket_replication.logged_changes",
 }
 

@@ -11,9 +11,7 @@ Nothing is deleted, because the old segments are kept in ``wal-replaced``. No lo
 two renames. The server refuses to start in that state (`rucket.datadir.data_directory`), and
 running the command again completes the repair.
 
-On a single server, commands without an effect take the place of the lost records. Later records
-then reuse no sequence number or timestamp that an event receiver or another region has seen. A
-cluster node receives the original records again instead.
+On a single server, fillers take the place of the lost records (`rucket.recovery.lost_records`).
 """
 
 from __future__ import annotations
@@ -26,10 +24,7 @@ from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.datadir.data_directory import DataDirectory
 from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError, UnknownFormatError
-from rucket.model.names import ID_SIZE_BYTES
-from rucket.ports.log import LogEntry
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
-from rucket.state.commands import RaiseClusterVersion, encode_command
+from rucket.recovery.lost_records import filler_batches
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -51,10 +46,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.ports.disk import Disk
+    from rucket.ports.log import LogEntry
     from rucket.ports.random import Random
 
 _COMPLETE = "COMPLETE"
-_PLACEHOLDERS_PER_FRAME = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +143,7 @@ class LogRepairer:
         def batches() -> Iterator[tuple[LogEntry, ...]]:
             for frame in reread_frames(self._disk, log, salvage.kept):
                 yield frame.entries
-            yield from self._placeholders(salvage.last_sequence_number)
+            yield from self._fillers(salvage.last_sequence_number)
 
         write_log(
             self._disk,
@@ -162,7 +157,7 @@ class LogRepairer:
         self._disk.sync_directory(repaired)
         self._disk.sync_directory(self._data_dir)
 
-    def _placeholders(self, kept: int) -> Iterator[tuple[LogEntry, ...]]:
+    def _fillers(self, kept: int) -> Iterator[tuple[LogEntry, ...]]:
         """Yields batches that continue the log from record `kept` to its former end."""
         disk, directory = self._disk, self._directory
         # A newer checkpoint contains lost records. The server must keep refusing to start, until
@@ -173,11 +168,7 @@ class LogRepairer:
             return
         last, hlc = highest_readable_position(disk, directory.log)
         hlc = max(hlc, self._applied_position()[1])
-        commit_id = self._random.token_bytes(ID_SIZE_BYTES)
-        payload = encode_command(RaiseClusterVersion(commit_id, OLDEST_CLUSTER_VERSION))
-        for first in range(kept + 1, last + 1, _PLACEHOLDERS_PER_FRAME):
-            numbers = range(first, min(first + _PLACEHOLDERS_PER_FRAME, last + 1))
-            yield tuple(LogEntry(number, hlc + number - kept, payload) for number in numbers)
+        yield from filler_batches(kept, last, hlc, self._random)
 
     def _is_interrupted(self) -> bool:
         names = self._disk.list_directory(self._data_dir, layout.DATA_DIRECTORY)

@@ -5,11 +5,13 @@ The old index is replaced only after the new index is known to be complete.
 
 from __future__ import annotations
 
+import asyncio
 import posixpath
 from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
@@ -21,7 +23,10 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.recovery.exclusive_access import offline
-from rucket.state.rows import applied_position
+from rucket.recovery.lost_records import filler_batches
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.state.rows import applied_position, put_applied_position
 from rucket.store.checkpoints.files import describe_checkpoint, list_checkpoints, verify_checkpoint
 from rucket.store.checkpoints.retention import remove_checkpoints_after
 from rucket.store.index.replacement import (
@@ -33,6 +38,8 @@ from rucket.store.index.replacement import (
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.rebuilding import is_replayable_from, load_checkpoint, replay_entries
 from rucket.store.wal.reader import LogExtent, log_extent, read_entries
+from rucket.store.wal.repair import highest_readable_position
+from rucket.store.wal.wal import Wal
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -95,18 +102,50 @@ def rebuild_locked_index(
     log = log_extent(disk, directory.log)
     checkpoint = _choose_checkpoint(disk, directory, log, choice)
     position = _position_after(log, checkpoint)
-    old_position = _applied_position_of(directory.index)
+    old = _applied_position_of(directory.index)
+    old_position = None if old is None else old[0]
     if not choice.accept_loss:
         _refuse_loss(disk, directory, position, old_position)
     start = 0 if checkpoint is None else checkpoint.position
+    newest, hlc = _newest_used_position(disk, directory, old) if choice.accept_loss else (0, 0)
+    log_last = -1 if log is None else log.last_sequence_number
     try:
         _build(disk, directory, checkpoint, position, progress)
+        if log_last < position < newest:  # `accept-index` will start a log after this position.
+            with closing(SqliteIndex(staging_path(directory.index), disk)) as new:
+                with new.transaction() as transaction:
+                    put_applied_position(transaction, newest, hlc)
+                new.sync()
     except BaseException:
         discard_staged_index(disk, directory.index)
         raise
     replace_index(disk, directory.index)
     remove_checkpoints_after(disk, directory.checkpoints, position)
+    if log_last == position < newest:
+        asyncio.run(_extend_log(disk, directory, newest, hlc))
     return RebuildResult(position, start, old_position)
+
+
+def _newest_used_position(
+    disk: OsDisk, directory: DataDirectory, old: tuple[int, int] | None
+) -> tuple[int, int]:
+    """Returns the highest sequence number and timestamp that new records must not reuse."""
+    if is_cluster_node(directory, disk):  # The other nodes supply the lost records.
+        return 0, 0
+    found = [(each.position, each.hlc) for each in list_checkpoints(disk, directory.checkpoints)]
+    found += [old or (0, 0), highest_readable_position(disk, directory.log)]
+    return max(number for number, _ in found), max(hlc for _, hlc in found)
+
+
+async def _extend_log(disk: OsDisk, directory: DataDirectory, last: int, hlc: int) -> None:
+    random = SystemRandom()
+    with (
+        closing(AsyncioTasks(1)) as tasks,
+        closing(Wal(disk, directory.log, tasks, SystemClock(), random)) as log,
+    ):
+        log.open()
+        for batch in filler_batches(log.last_sequence_number(), last, hlc, random):
+            log.append_entries_blocking(list(batch))
 
 
 def _build(
@@ -202,8 +241,8 @@ def _refuse_loss(
         )
 
 
-def _applied_position_of(index_path: str) -> int | None:
-    """Returns the newest record that an index has applied, or None if the index is unreadable."""
+def _applied_position_of(index_path: str) -> tuple[int, int] | None:
+    """Returns an index's newest record and its timestamp, or None if the index is unreadable."""
     try:
         reader = SqliteIndexReader(index_path, is_read_only=True)
     except (
@@ -216,7 +255,7 @@ def _applied_position_of(index_path: str) -> int | None:
         return None
     try:
         with reader.snapshot() as snapshot:
-            return applied_position(snapshot)[0]
+            return applied_position(snapshot)
     except (CorruptionError, DeviceError):
         return None
     finally:

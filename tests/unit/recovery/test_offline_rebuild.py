@@ -275,3 +275,26 @@ def test_an_accepted_index_has_a_checkpoint(data_dir: Path) -> None:
     assert [checkpoint.position for checkpoint in found] == [71]
     with SqliteIndexReader(str(data_dir / "index/index.db")).snapshot() as snapshot:
         assert len(snapshot.scan(Table.BUCKETS, b"", None, 10)) == 2
+
+
+@pytest.mark.parametrize("lost", ["the last records", "the whole log"])
+def test_accepting_a_loss_reuses_no_sequence_number(data_dir: Path, lost: str) -> None:
+    if lost == "the whole log":
+        _take_checkpoint(data_dir)
+    _started(data_dir, _put(1), _put(2))
+    newest = max((data_dir / "wal").glob("*.wal"))
+    if lost == "the whole log":
+        _empty(data_dir / "wal")
+    else:
+        newest.write_bytes(newest.read_bytes()[:4096].ljust(65536, b"\0"))
+
+    rebuilt = rebuild_index(data_dir, RebuildOptions(accept_loss=True), no_progress)
+    if lost == "the whole log":
+        accept_index(data_dir, None, no_progress, is_confirmed=True)
+    _started(data_dir, _put(3))
+
+    assert rebuilt.position < rebuilt.old_position == 73
+    assert _position(data_dir) == 74
+    rows = _rows(data_dir)
+    rebuild_index(data_dir, AGAIN, no_progress)
+    assert _rows(data_dir) == rows

@@ -12,7 +12,7 @@ from rucket.migration.objects.caveats import HIDDEN_OBJECTS
 from rucket.model.errors import ConfigurationError, OperatingError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from rucket.migration.objects.inventory import Inventory
     from rucket.migration.objects.report import Options
@@ -53,6 +53,19 @@ def require_hidden_keys(source: SourceBucket, options: Options) -> None:
             "Check MinIO's drives for such keys, and pass the result with --hidden-objects FILE. "
             f"See {HIDDEN_OBJECTS}"
         )
+
+
+def check_top_directory(buckets: Collection[str], options: Options) -> None:
+    """Refuses a list whose lines start above the buckets, which would match no key."""
+    for first, keys in (options.hidden_keys or {}).items():
+        # The bucket is followed by an object, and by the object that it hides.
+        wrong = (key for key in keys if not set(key.split("/")[:-2]).isdisjoint(buckets))
+        if first not in buckets and (key := next(wrong, "")):
+            raise OperatingError(
+                f"--hidden-objects: the line {first}/{key}/ does not start with an imported "
+                "bucket. Create the list in the top directory of a drive, or remove the lines of "
+                f"other buckets. See {HIDDEN_OBJECTS}"
+            )
 
 
 async def why_not_copied(listing: SourceListing, inventory: Inventory, key: str) -> str:

@@ -22,7 +22,11 @@ from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import uncovered_buckets, uncovered_report
 from rucket.migration.objects.downtime import Downtime
-from rucket.migration.objects.hidden_objects import require_hidden_keys, why_not_copied
+from rucket.migration.objects.hidden_objects import (
+    check_top_directory,
+    require_hidden_keys,
+    why_not_copied,
+)
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.listing import ADDED_MARKER_PREFIX, NULL_VERSION, Listed
 from rucket.migration.objects.preparation import begin_pass
@@ -68,6 +72,7 @@ class ObjectImport:
         No bucket is finished unless all buckets are ready. After a failed last pass, the writers
         can therefore return to the source, and every bucket still accepts passes.
         """
+        check_top_directory(buckets, self.options)
         passes = [_BucketPass(self, BucketReport(*names)) for names in buckets.items()]
         for each in passes:
             await each.attempt(each.run)

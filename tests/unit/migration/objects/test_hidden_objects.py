@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from rucket.migration.objects.hidden_objects import parse_hidden_keys
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, OperatingError
 
 
 async def test_an_import_from_minio_does_not_finish_without_the_list(stores):
@@ -39,3 +39,13 @@ def test_a_random_line_is_refused_or_yields_one_key():
             ((bucket, (key,)),) = parse_hidden_keys([line]).items()
             assert bucket
             assert key
+
+
+async def test_a_list_from_the_wrong_directory_does_not_finish_the_import(stores):
+    stores.source.is_minio = True
+
+    with pytest.raises(OperatingError, match="top directory"):
+        await stores.run(finishes=True, hidden_keys=parse_hidden_keys(["disk1/data/a/b/"]))
+
+    other_bucket = parse_hidden_keys(["other/data/b/"])
+    assert (await stores.run(finishes=True, hidden_keys=other_bucket)).finished

@@ -71,7 +71,7 @@ class Session:
         self._pods: tuple[BreakablePod, ...] = ()
         self._may_be_damaged = False
         if target is not None and options.command is None:
-            check_reachable(target)
+            self._target = target = check_reachable(target)
         if target and options.stack and any(scenario.targets_stack for scenario in chosen):
             self._find_nodes(chosen, target.authority)
         self._toxiproxy: Path | None = None

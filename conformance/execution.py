@@ -268,6 +268,9 @@ class _PassRun:
             "exit_status": str(self._exit_status),
         }
         (self._folder / "plan.json").write_text(json.dumps(plan), encoding="utf-8")
+        is_virtual = self._target.connection().uses_virtual_hosts
+        profile = "[default]\ns3 =\n  addressing_style = virtual\n" if is_virtual else ""
+        (self._folder / "aws-config").write_text(profile, encoding="utf-8")
 
     def _process(
         self, test_pass: _Pass, log: IO[bytes]
@@ -310,7 +313,7 @@ class _PassRun:
             **{f"{scheme}_proxy": url for scheme, url in proxies.items()},
             "AWS_EC2_METADATA_DISABLED": "true",
             "AWS_DEFAULT_REGION": self._target.s3_region,
-            "AWS_CONFIG_FILE": os.devnull,
+            "AWS_CONFIG_FILE": str(self._folder / "aws-config"),
             "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
             "PYTHONPATH": os.pathsep.join([str(self._folder), str(self._suite.directory)]),
             "PYTHONDONTWRITEBYTECODE": "1",

@@ -287,13 +287,19 @@ def _explore(options: argparse.Namespace) -> int:
         "seed": first_seed,
         "responses": total.request_count,
     }
-    verdict = _write_report(options.report, facts, total, listed)
+    is_virtual = target.connection().uses_virtual_hosts
+    verdict = _write_report(options.report, facts, total, listed, is_virtual=is_virtual)
     progress.log(f"report: {options.report / 'index.html'}")
     return ExitCode.INTERRUPTED if is_interrupted else verdict.exit_code
 
 
 def _write_report(
-    folder: Path, facts: dict[str, Any], total: Findings, requirements: Requirements
+    folder: Path,
+    facts: dict[str, Any],
+    total: Findings,
+    requirements: Requirements,
+    *,
+    is_virtual: bool = False,
 ) -> Verdict:
     names = sorted(total.findings, key=requirements.urgency)
     found = [total.findings[name].difference for name in names]
@@ -349,7 +355,10 @@ def _write_report(
     write_folder(
         folder,
         {
-            **{file_name(one.difference): script(one) for one in total.findings.values()},
+            **{
+                file_name(one.difference): script(one, uses_virtual_hosts=is_virtual)
+                for one in total.findings.values()
+            },
             "index.html": html(Report("Model of S3", verdict, about, tuple(sections))),
             "junit.xml": junit_xml(cases),
             "results.json": json.dumps(results, indent=1),

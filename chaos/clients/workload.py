@@ -9,7 +9,7 @@ import random
 import threading
 import time
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode
 
@@ -26,7 +26,7 @@ from botocore.exceptions import (
 
 from chaos.clients.bodies import body_of, write_id_of
 from chaos.errors import ChaosError
-from chaos.system.route import Route
+from chaos.system.route import Route, redirect
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.outbound_proxy import proxy_for
@@ -98,9 +98,12 @@ def connect(
     config = (_DEFAULT_CONFIG if has_retries else _FAIL_FAST_CONFIG).merge(
         Config(proxies=dict.fromkeys(("http", "https"), proxy) if proxy else {})
     )
+    is_redirected = connection.uses_virtual_hosts and bool(route.host)
+    if connection.uses_virtual_hosts:
+        config = config.merge(Config(s3={"addressing_style": "virtual"}))
     client: S3Client = _session().client(
         "s3",
-        endpoint_url=endpoint,
+        endpoint_url=connection.endpoint if is_redirected else endpoint,
         region_name=connection.s3_region,
         aws_access_key_id=connection.access_key_id,
         aws_secret_access_key=connection.secret_access_key,
@@ -108,7 +111,10 @@ def connect(
         verify=ca_file_for(connection.authority),
         config=config if has_sdk_checksums else config.merge(WITHOUT_SDK_CHECKSUMS),
     )
-    client.meta.events.register("before-call.s3", route.set_host)
+    if is_redirected:
+        client.meta.events.register("before-send.s3", partial(redirect, endpoint))
+    else:
+        client.meta.events.register("before-call.s3", route.set_host)
     client.meta.events.register("before-call.s3.ListObjectVersions", request_amazon_format)
     return client
 

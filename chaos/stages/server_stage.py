@@ -79,7 +79,7 @@ class _CommandServer:
             if process.poll() is not None:
                 raise ChaosError(f"{self._command[0]} exited with code {process.returncode}")
             try:
-                check_reachable(self._target, retry_count=0)
+                self._target = check_reachable(self._target, retry_count=0)
             except TargetError as error:
                 last_errors[:] = [error]
                 return False

@@ -45,6 +45,13 @@ class Route:
             params["headers"]["Host"] = self.host
 
 
+def redirect(address: str, request: Any, **_: object) -> None:
+    """Send a signed request to another URL, and keep its Host header. This is a boto3 hook."""
+    url = urlsplit(request.url)
+    request.headers["Host"] = url.netloc.removesuffix(":80")
+    request.url = url._replace(netloc=urlsplit(address).netloc).geturl()
+
+
 @contextmanager
 def fault_proxy(connection: Connection, toxiproxy: Path) -> Iterator[tuple[Proxy, Route]]:
     """Run Toxiproxy in front of a server.

@@ -19,6 +19,7 @@ class MemoryStore(ThreadingHTTPServer):
         self.url = f"{'https' if tls else 'http'}://{host}:{self.server_port}"
         self.objects = {}
         self.requests = []
+        self.deleted_buckets = set()
         self.versioning_status = 501
         self.ignores_prefixes = False
         self.closing = threading.Event()
@@ -66,6 +67,12 @@ class _Request(BaseHTTPRequestHandler):
     do_PUT = do_HEAD = do_DELETE = do_POST = do_GET
 
     def _handle_bucket(self, query):
+        bucket = self.path.partition("?")[0]
+        if self.command == "DELETE" and not query:
+            self.server.deleted_buckets.add(bucket)
+        if self.command == "HEAD" and bucket in self.server.deleted_buckets:
+            self.respond(404)
+            return
         if query.keys() & {"versions", "versioning"}:
             self.respond(self.server.versioning_status)
             return

@@ -49,6 +49,10 @@ def test_a_server_that_never_responds_is_incomplete(capsys, tmp_path):
     assert {check["status"] for check in checks} == {"not checked", "not applicable"}
 
 
+class ModelTransport(Transport):
+    """Lets a test replace the model's requests, but not those that check the endpoint."""
+
+
 @pytest.fixture
 def _hanging_model_requests(monkeypatch):
     def hang(*_):
@@ -56,7 +60,8 @@ def _hanging_model_requests(monkeypatch):
         raise NoResponse("timeout")
 
     has_ended = threading.Event()
-    monkeypatch.setattr(Transport, "send", hang)
+    monkeypatch.setattr("rucket_platform.s3model.client.Transport", ModelTransport)
+    monkeypatch.setattr(ModelTransport, "send", hang)
     monkeypatch.setattr("rucket_platform.verify.runner.Runner.stop", lambda *_: has_ended.set())
     yield
     has_ended.set()
@@ -81,9 +86,9 @@ def test_a_store_that_hangs_fails_and_ends_the_run(target, monkeypatch, capsys, 
         dog.silence_s = 0.3  # The earlier requests may take as long as they need.
         return hang(*arguments)
 
-    dog, hang = Watchdog(), Transport.send
+    dog, hang = Watchdog(), ModelTransport.send
     monkeypatch.setattr("rucket_platform.verify.runner.Watchdog", lambda: dog)
-    monkeypatch.setattr(Transport, "send", send)
+    monkeypatch.setattr(ModelTransport, "send", send)
     only = ["--only", "Conditional deletes", "--only", "Mixed load"]
 
     assert main(["--endpoint", target.endpoint, *only]) == 1

@@ -57,6 +57,28 @@ def delete_current_objects(client: S3Client, bucket: str, prefix: str = "") -> N
     _require_success(client, bucket, _delete_pages(client, bucket, prefix, pages))
 
 
+def remaining_object(client: S3Client, bucket: str, prefix: str) -> str | None:
+    """Return the key of any current object under `prefix`, or None if there is no such object."""
+    return _first_key(_object_pages(client, bucket, prefix), prefix)
+
+
+def remaining_entry(client: S3Client, bucket: str, prefix: str) -> str | None:
+    """Like `remaining_object`, for versions, delete markers and unfinished uploads."""
+    if (key := _first_key(_version_pages(client, bucket, prefix), prefix)) is not None:
+        return key
+    try:
+        return next((key for key, _ in _uploads(client, bucket, _scope(prefix))), None)
+    except ClientError as error:
+        if cause_of(error) is not Cause.NOT_SUPPORTED:
+            raise
+    return None
+
+
+def _first_key(pages: Iterable[list[ObjectIdentifierTypeDef]], prefix: str) -> str | None:
+    keys = (entry["Key"] for page in pages for entry in page)
+    return next((key for key in keys if key.startswith(prefix)), None)
+
+
 def _delete_pages(
     client: S3Client, bucket: str, prefix: str, pages: Iterable[list[ObjectIdentifierTypeDef]]
 ) -> list[_DeleteFailure]:
@@ -142,6 +164,11 @@ def _describe_lock(client: S3Client, bucket: str, version: Any) -> str:
 
 
 def _abort_uploads(client: S3Client, bucket: str, scope: dict[str, str]) -> None:
+    for key, upload_id in _uploads(client, bucket, scope):
+        client.abort_multipart_upload(Bucket=bucket, Key=key, UploadId=upload_id)
+
+
+def _uploads(client: S3Client, bucket: str, scope: dict[str, str]) -> Iterator[tuple[str, str]]:
     # SDKs URL-encode and decode keys automatically only in object listings.
     for page in pages_of(
         client, "list_multipart_uploads", Bucket=bucket, EncodingType="url", **scope
@@ -150,7 +177,7 @@ def _abort_uploads(client: S3Client, bucket: str, scope: dict[str, str]) -> None
         for upload in page.get("Uploads", []):
             key = decode(upload["Key"])
             if key.startswith(scope.get("Prefix", "")):
-                client.abort_multipart_upload(Bucket=bucket, Key=key, UploadId=upload["UploadId"])
+                yield key, upload["UploadId"]
 
 
 def _version_pages(

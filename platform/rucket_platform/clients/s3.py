@@ -48,7 +48,7 @@ def s3_client(
             aws_session_token=connection.session_token,
             verify=ca_file_for(connection.authority),
             config=Config(
-                s3={"addressing_style": "path"},
+                s3={"addressing_style": "virtual" if connection.uses_virtual_hosts else "path"},
                 retries={"max_attempts": attempt_count_max, "mode": "standard"},
                 connect_timeout=5,
                 read_timeout=30,
@@ -56,6 +56,9 @@ def s3_client(
             ).merge(Config() if has_sdk_checksums else WITHOUT_SDK_CHECKSUMS),
         )
     client.meta.events.register("before-call.s3.ListObjectVersions", request_amazon_format)
+    if connection.pacer is not None:
+        # This event occurs for each attempt, and a signature must not age during the wait.
+        client.meta.events.register("before-sign.s3", connection.pacer.wait)
     return client
 
 

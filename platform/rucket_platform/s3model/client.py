@@ -222,6 +222,7 @@ class Client:
     def _request(self, connection: Connection, bucket: str, call: Call, operation: Any) -> Any:
         parameters = {"Bucket": bucket, **call.parameters}
         extras = {name: parameters.pop(name) for name in signing.EXTRAS & parameters.keys()}
+        extras.setdefault("VirtualHost", connection.domain_for(parameters["Bucket"]))
         if call.operation == "ListBuckets":
             del parameters["Bucket"]
         if "Body" in parameters:

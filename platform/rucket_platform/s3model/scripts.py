@@ -27,11 +27,12 @@ _START = """import datetime as dt, random, sys, time, uuid
 import boto3, botocore.config, botocore.exceptions
 
 session, BUCKET = boto3.Session(), f"s3-model-{uuid.uuid4().hex[:12]}"
+STYLE = "path"
 
 
-def client(**options):
+def client(style=STYLE, **options):
     return session.client("s3", endpoint_url=sys.argv[1], config=botocore.config.Config(
-        s3={"addressing_style": "path"}, retries={"max_attempts": 0}, parameter_validation=False,
+        s3={"addressing_style": style}, retries={"max_attempts": 0}, parameter_validation=False,
         request_checksum_calculation="when_required", **options))
 
 
@@ -50,7 +51,9 @@ def data(seed, size):
 """
 _SIGNED = '''def signed(way, flaw="", **extras):
     """Return a client that signs in a way that boto3 does not offer."""
-    other, keys = client(signature_version=botocore.UNSIGNED), session.get_credentials()
+    other, keys = client("path", signature_version=botocore.UNSIGNED), session.get_credentials()
+    if STYLE == "virtual":
+        extras.setdefault("VirtualHost", urlsplit(sys.argv[1]).hostname)
     if flaw == "second":
         keys = boto3.Session(profile_name=sys.argv[2]).get_credentials()
     signer = Signer(keys, other.meta.region_name, dt.datetime.now(dt.timezone.utc), flaw)
@@ -97,7 +100,7 @@ def file_name(difference: Difference) -> str:
     return f"repro-{re.sub(r'[^A-Za-z0-9]+', '-', difference.name)}.py"
 
 
-def script(finding: Finding) -> str:
+def script(finding: Finding, *, uses_virtual_hosts: bool = False) -> str:
     """Return a script that exits with 1 as long as the store shows the difference."""
     difference, writer = finding.difference, _Writer(finding.buckets)
     rule = RULES[difference.rule]
@@ -129,7 +132,8 @@ def script(finding: Finding) -> str:
         status = {"Status": finding.versioning}
         lines.append(f"s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={status})")
     lines += ["", *writer.requests(finding.trace), *writer.assertion(difference)]
-    blocks = ["\n".join([*comments, *writer.preamble(), _START]), *writer.helpers.values()]
+    start = _START.replace('STYLE = "path"', 'STYLE = "virtual"') if uses_virtual_hosts else _START
+    blocks = ["\n".join([*comments, *writer.preamble(), start]), *writer.helpers.values()]
     return "\n\n".join([*blocks, "\n".join(lines)]) + "\n"
 
 

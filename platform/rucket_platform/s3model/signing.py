@@ -236,7 +236,7 @@ def prepare(
     """Sign an unsigned request in place. `extras` has the parameters that boto3 does not know."""
     url = urlsplit(request.url)
     host = url.netloc.removesuffix(":443" if url.scheme == "https" else ":80")
-    if domain := extras.pop("VirtualHost", ""):
+    if (domain := extras.pop("VirtualHost", "")) and url.path != "/":
         # Only the Host header names the bucket, so no DNS record is needed.
         signer.hosted_bucket, _, path = url.path[1:].partition("/")
         port = f":{url.port}" * host.endswith(f":{url.port}")

@@ -97,7 +97,6 @@ class Transport:
         self._timeout_s = timeout_s
         self._url = urlsplit(connection.endpoint)
         self._has_tls = self._url.scheme == "https"
-        self._origin = f"{self._url.scheme}://{self._url.netloc}"
         self._is_forwarded = connection.proxy is not None and not self._has_tls
         self._headers = {"user-agent": "rucket-verify"}
         if connection.proxy and self._is_forwarded:
@@ -119,10 +118,13 @@ class Transport:
         Raises:
             NoResponse: The connection has failed, or the response is incomplete.
         """
+        if self._connection.pacer is not None:
+            self._connection.pacer.wait()
+        host = self._host_of(request)
         try:
-            link = self._reuse() or self._connect()
+            link = self._reuse(host) or self._connect(host)
         except OSError as error:
-            raise NoResponse(f"cannot connect to {self._origin}: {error}") from error
+            raise NoResponse(f"cannot connect to {self._origin_of(host)}: {error}") from error
         is_reusable = False
         idle_s = 0 if link.used_s is None else time.monotonic() - link.used_s
         try:
@@ -150,23 +152,39 @@ class Transport:
                     link.close()
         return reply
 
-    def _reuse(self) -> _Link | None:
+    def _host_of(self, request: Any) -> str:
+        """Return the name to resolve and to verify, which is the bucket's with virtual hosts."""
+        own = self._url.hostname or ""
+        if not self._connection.uses_virtual_hosts:
+            return own
+        named: str = request.headers.get("host", "").partition(":")[0]
+        return named if named.endswith(f".{own}") else own
+
+    def _origin_of(self, host: str) -> str:
+        bucket_label = host.removesuffix(self._url.hostname or "")
+        return f"{self._url.scheme}://{bucket_label}{self._url.netloc}"
+
+    def _reuse(self, host: str) -> _Link | None:
         while True:
             with self._lock:
-                if not self._idle:
+                # The connections to a bucket that is no longer used must not accumulate.
+                while self._idle and time.monotonic() - (self._idle[0].used_s or 0) >= IDLE_S_MAX:
+                    self._idle.pop(0).close()
+                link = next((one for one in reversed(self._idle) if one.host == host), None)
+                if link is None:
                     return None
-                link = self._idle.pop()
+                self._idle.remove(link)
             poll = select.poll()
             poll.register(link.sock, select.POLLIN)
             # Input means that the server has closed the connection, or has sent surplus bytes.
-            if time.monotonic() - (link.used_s or 0) < IDLE_S_MAX and not poll.poll(0):
+            if not poll.poll(0):
                 return link
             link.close()
 
-    def _connect(self) -> _Link:
-        host, port = self._url.hostname or "", self._url.port or (443 if self._has_tls else 80)
+    def _connect(self, host: str) -> _Link:
+        port = self._url.port or (443 if self._has_tls else 80)
         if proxy := self._connection.proxy:
-            opened = connect_through(proxy, self._origin, self._timeout_s)
+            opened = connect_through(proxy, self._origin_of(host), self._timeout_s)
         else:
             opened = socket.create_connection((host, port), self._timeout_s)
         try:
@@ -183,7 +201,7 @@ class Transport:
 
     def _exchange(self, link: _Link, request: Any) -> Reply:
         path = request.url.partition("://")[2].partition("/")[2]
-        target = f"{self._origin if self._is_forwarded else ''}/{path}"
+        target = f"{self._origin_of(link.host) if self._is_forwarded else ''}/{path}"
         headers = {"host": self._url.netloc, **self._headers, **request.headers}
         is_sent = True
         try:

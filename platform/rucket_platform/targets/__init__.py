@@ -13,6 +13,7 @@ Any S3 server can be a target. If none is specified, a local Rucket is started.
     local_cluster     runs a temporary local cluster
     local_deployment  runs temporary local regions that replicate
     cleanup           deletes the buckets that a run created
+    endpoint_check    confirms the root of an S3 service, and chooses its addressing style
     reachability      checks that a target responds and accepts its credentials
     selection         the command-line options that select a target
 """

@@ -6,6 +6,7 @@ import os
 import re
 import ssl
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import Session
@@ -14,6 +15,9 @@ from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.errors import TargetError, UnreadableFile
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.targets.target import Account
+
+if TYPE_CHECKING:
+    from rucket_platform.clients.connection import AddressingStyle
 
 _ADVICE = (
     "Pass --users FILE or --aws-profile NAME, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
@@ -60,6 +64,22 @@ class AwsConfiguration:
         """Return the signing region. Unlike the AWS CLI, botocore alone ignores `AWS_REGION`."""
         configured = os.environ.get("AWS_REGION") or self._session.get_config_variable("region")
         return str(configured or "us-east-1")
+
+    def addressing_style(self) -> AddressingStyle:
+        """Return the profile's `s3.addressing_style`.
+
+        Raises:
+            TargetError: The value is invalid.
+        """
+        section = self._session.get_scoped_config().get("s3")
+        given = section.get("addressing_style", "auto") if isinstance(section, dict) else "auto"
+        styles: tuple[AddressingStyle, ...] = ("auto", "path", "virtual")
+        if given not in styles:
+            raise TargetError(
+                f"the AWS profile has the unknown addressing_style {given!r}. Use auto, path or "
+                "virtual."
+            )
+        return styles[styles.index(given)]
 
     def authority(self, bundle: Path | None = None) -> str | None:
         """Return the certificates in `bundle` or the configured CA file, or None without either.

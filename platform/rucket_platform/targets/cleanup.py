@@ -1,4 +1,4 @@
-"""Deletes the buckets and prefixes that a run created, on a best-effort basis."""
+"""Deletes the buckets and prefixes that a run created, and reports whatever may remain."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from rucket_platform.clients.emptying import delete_current_objects, empty_bucket
+from rucket_platform.clients.emptying import (
+    delete_current_objects,
+    empty_bucket,
+    remaining_entry,
+    remaining_object,
+)
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, s3_client
@@ -29,6 +34,8 @@ if TYPE_CHECKING:
 _ATTEMPTS_MAX = 2
 """The attempt limit is low, so that cleanup does not wait for a server that is down."""
 _LOCK_POLL_INTERVAL_S = 2
+_CONFIRMATION_PAUSES_S = (0, 0.2, 0.5, 1, 2)
+"""Some stores still list an object or a bucket for a moment after its deletion."""
 
 
 class StillLocked(ResourceRefused):
@@ -108,6 +115,7 @@ def remove_protected_bucket(
     while True:
         try:
             with closing(s3_client(connection, attempt_count_max=_ATTEMPTS_MAX)) as client:
+                Retries().attach(client)
                 unprotect(client, bucket)
             break
         except StillLocked as error:
@@ -121,7 +129,10 @@ def remove_protected_bucket(
 def remove_prefix(
     connection: Connection, bucket: str, prefix: str, on_response: Callable[[], None] = lambda: None
 ) -> Remainder | None:
-    """Delete a run's prefix from a bucket that belongs to the user."""
+    """Delete a run's prefix from a bucket that belongs to the user.
+
+    Returns None only if listings have confirmed that nothing remains.
+    """
     assert prefix, "an empty prefix would select the user's own objects"
     place, remainder = f"s3://{bucket}/{prefix}", None
     with (
@@ -131,16 +142,29 @@ def remove_prefix(
         Retries().attach(client)
         client.meta.events.register("after-call.s3", lambda **_: on_response())
         try:
-            empty_bucket(client, bucket, prefix)
+            _delete_until_gone(empty_bucket, remaining_entry, client, bucket, prefix)
         except (BotoCoreError, ClientError, PlatformError) as error:
             # A restricted key may delete objects, but not list or delete versions and uploads.
             text = f"old versions or unfinished uploads may remain in {place}: {error}"
             remainder = Remainder(text, has_objects=False)
         try:
-            delete_current_objects(client, bucket, prefix)
+            _delete_until_gone(delete_current_objects, remaining_object, client, bucket, prefix)
         except (BotoCoreError, ClientError, PlatformError) as error:
             return Remainder(f"test data may remain in {place}: {error}", has_objects=True)
     return remainder
+
+
+def _delete_until_gone(
+    delete: Callable[[S3Client, str, str], None],
+    find: Callable[[S3Client, str, str], str | None],
+    *place: *tuple[S3Client, str, str],
+) -> None:
+    for pause_s in _CONFIRMATION_PAUSES_S:
+        time.sleep(pause_s)
+        delete(*place)
+        if (key := find(*place)) is None:
+            return
+    raise ResourceRefused(f"the store has accepted the deletion of {key!r}, but still lists it")
 
 
 def remove_buckets(
@@ -149,7 +173,10 @@ def remove_buckets(
     """In each of the given accounts, delete all buckets whose names start with `prefix`."""
     reasons: dict[str, str] = {}
     for connection in connections:
-        with interrupts_deferred(), Buckets(connection, attempt_count_max=_ATTEMPTS_MAX) as buckets:
+        with (
+            interrupts_deferred(),
+            Buckets(connection, attempt_count_max=_ATTEMPTS_MAX, retries=Retries()) as buckets,
+        ):
             try:
                 names = [name for name in buckets.names() if name.startswith(prefix)]
             except ServerUnreachable as error:
@@ -176,9 +203,13 @@ def _try_delete(connection: Connection, bucket: str) -> str:
     ):
         try:
             buckets.delete(bucket, force=True)
+            for pause_s in _CONFIRMATION_PAUSES_S:
+                time.sleep(pause_s)
+                if not buckets.exists(bucket):
+                    return ""
         except PlatformError as error:
             return str(error)
         except (LookupError, TypeError, ResponseParserError) as error:
             # A malformed response must not destroy the result of the run.
             return f"a response is malformed: {error!r}"
-    return ""
+    return f"the store has accepted the deletion of bucket {bucket}, but the bucket still exists"

@@ -49,6 +49,8 @@ def _product(connection: Connection) -> str:
 
 
 def _get(connection: Connection, path: str, *, is_signed: bool = True) -> httpx.Response:
+    if connection.pacer is not None:
+        connection.pacer.wait()
     url = connection.endpoint + path
     request = AWSRequest(method="GET", url=url)
     credentials = Credentials(

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Mapping
 
+    from rucket_platform.clients.connection import AddressingStyle
+    from rucket_platform.clients.pacing import Pacer
     from rucket_platform.targets.local_server import UserSpec
     from rucket_platform.tools.progress import Progress
     from rucket_platform.topology import SettingValue
@@ -55,6 +57,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         type=Path,
         help="CA certificates in PEM format (default: AWS_CA_BUNDLE or the profile's ca_bundle)",
     )
+    add_addressing_option(group)
     group.add_argument(
         "--product",
         metavar="TEXT",
@@ -75,6 +78,16 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def add_addressing_option(parser: argparse._ActionsContainer) -> None:
+    """Add the option that says where a request names its bucket."""
+    parser.add_argument(
+        "--addressing-style",
+        choices=("auto", "path", "virtual"),
+        help="whether the path or the host name of --endpoint has the bucket (default: the "
+        "profile's, or auto, which uses the path unless the store refuses that)",
+    )
+
+
 @contextmanager
 def selected_target(
     options: argparse.Namespace,
@@ -83,6 +96,8 @@ def selected_target(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     users: tuple[UserSpec, ...] = (),
     bucket: str | None = None,
+    prefix: str = "",
+    pacer: Pacer | None = None,
 ) -> Iterator[Target]:
     """Yield a reachable target for the options. A local server runs until the context exits.
 
@@ -92,6 +107,8 @@ def selected_target(
         settings: The settings for a local server.
         users: The users to create on a local server, in addition to root.
         bucket: The existing bucket that the run uses, if any. See `check_reachable`.
+        prefix: The parent of the run's prefix in `bucket`.
+        pacer: Limits the rate of the requests, including those of the check.
 
     Raises:
         TargetError: The target does not respond or rejects the credentials.
@@ -102,10 +119,9 @@ def selected_target(
     if target is None:
         with local_server(settings, users) as server:
             progress.log("starting a Rucket server for this run")
-            yield identify(server.start())
+            yield identify(replace(server.start(), pacer=pacer))
         return
-    check_reachable(target, bucket)
-    yield identify(target)
+    yield identify(check_reachable(replace(target, pacer=pacer), bucket, prefix=prefix))
 
 
 def external_target(options: argparse.Namespace, progress: Progress) -> Target | None:
@@ -122,16 +138,23 @@ def external_target(options: argparse.Namespace, progress: Progress) -> Target |
             progress.log("warning: --users is ignored, because --stack uses the stack's own keys")
         if given.get("s3_region"):
             progress.log("warning: --s3-region is ignored. Select a stack's region with --region.")
+        if given.get("addressing_style"):
+            progress.log("warning: --addressing-style is ignored, because a stack uses paths")
         target = stack_target(options.stack, options.region, progress, ca_bundle, profile)
     elif options.endpoint is not None:
         if given.get("region"):
             progress.log("warning: --region is ignored. Set an endpoint's region with --s3-region.")
         target = endpoint_target(
-            options.endpoint, options.s3_region, options.users, profile=profile, ca_bundle=ca_bundle
+            options.endpoint,
+            options.s3_region,
+            options.users,
+            profile=profile,
+            ca_bundle=ca_bundle,
+            addressing_style=given.get("addressing_style"),
         )
     else:
         # Otherwise, a gate would pass for a temporary server instead of the intended server.
-        for name in ("users", "region", "aws_profile", "ca_bundle", "product"):
+        for name in ("users", "region", "aws_profile", "ca_bundle", "product", "addressing_style"):
             if given.get(name):
                 raise TargetError(
                     f"--{name.replace('_', '-')} describes an existing server. Select that server "
@@ -148,6 +171,7 @@ def endpoint_target(
     *,
     profile: str | None = None,
     ca_bundle: Path | None = None,
+    addressing_style: AddressingStyle | None = None,
 ) -> Target:
     """Return a target for an external server. The AWS configuration supplies missing values.
 
@@ -156,6 +180,8 @@ def endpoint_target(
     """
     if "@" in endpoint:
         raise TargetError("the endpoint must not contain credentials, because reports show it")
+    if {"?", "#"} & {*endpoint}:
+        raise TargetError("the endpoint must not contain ? or #. Pass only the URL of the service.")
     if not _is_url(endpoint):
         raise TargetError(f"{endpoint} is not a URL. Use an endpoint such as http://127.0.0.1:9000")
     configuration = AwsConfiguration(profile)
@@ -165,6 +191,7 @@ def endpoint_target(
         s3_region or configuration.region(),
         (configuration.account(),) if users_file is None else read_users_file(users_file),
         authority=configuration.authority(ca_bundle) if endpoint.startswith("https:") else None,
+        addressing_style=addressing_style or configuration.addressing_style(),
     )
 
 

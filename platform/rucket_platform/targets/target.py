@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.outbound_proxy import proxy_for
+
+if TYPE_CHECKING:
+    from rucket_platform.clients.connection import AddressingStyle
+    from rucket_platform.clients.pacing import Pacer
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +43,7 @@ class Target:
             measured for these processes and their children.
         authority: The server's CA certificate in PEM format, or None for the public CAs.
         product: The server's product and version. See `product.identify`.
+        pacer: Limits the rate of all requests that this process sends to the server.
     """
 
     name: str
@@ -48,6 +54,8 @@ class Target:
     pids: tuple[int, ...] = ()
     authority: str | None = None
     product: str = ""
+    addressing_style: AddressingStyle = "path"
+    pacer: Pacer | None = field(default=None, repr=False, compare=False)
 
     @property
     def endpoint(self) -> str:
@@ -67,4 +75,6 @@ class Target:
             authority=self.authority,
             session_token=chosen.session_token,
             proxy=proxy_for(endpoint or self.endpoint),
+            addressing_style=self.addressing_style,
+            pacer=self.pacer,
         )

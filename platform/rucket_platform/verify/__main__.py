@@ -20,7 +20,7 @@ from rucket_platform.errors import ReportError, TargetError
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.targets.aws_configuration import AwsConfiguration
-from rucket_platform.targets.selection import endpoint_target
+from rucket_platform.targets.selection import add_addressing_option, endpoint_target
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.kit_checks import Suite, cached_suite
 from rucket_platform.verify.plan import Options, Verification
@@ -115,6 +115,8 @@ def _check_options(given: argparse.Namespace) -> None:
         raise TargetError("--suite and --every need --full")
     if given.endpoint is None and given.s3_region:
         raise TargetError("--s3-region needs --endpoint, because a stack declares its regions")
+    if given.endpoint is None and given.addressing_style:
+        raise TargetError("--addressing-style needs --endpoint, because a stack uses paths")
     if 6 * given.load_s > _TIMEOUT_S_MAX:
         raise TargetError(f"--load-s must be at most {_TIMEOUT_S_MAX // 6}")
     if given.timeout_s is not None and not 6 * given.load_s <= given.timeout_s <= _TIMEOUT_S_MAX:
@@ -148,7 +150,12 @@ def _subject(given: argparse.Namespace, progress: Progress) -> Subject:
             region.target = replace(region.target, product=given.product)
         return subject
     target = endpoint_target(
-        given.endpoint, given.s3_region, None, profile=given.aws_profile, ca_bundle=given.ca_bundle
+        given.endpoint,
+        given.s3_region,
+        None,
+        profile=given.aws_profile,
+        ca_bundle=given.ca_bundle,
+        addressing_style=given.addressing_style,
     )
     return Subject(target.name, (Region("", replace(target, product=given.product)),))
 
@@ -182,6 +189,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--aws-profile", metavar="NAME", help="profile of the AWS CLI to use")
     parser.add_argument("--s3-region", metavar="NAME", help="region for signing requests")
     parser.add_argument("--ca-bundle", metavar="FILE", type=Path, help="CA certificates to trust")
+    add_addressing_option(parser)
     parser.add_argument(
         "--product",
         metavar="TEXT",

@@ -294,12 +294,13 @@ def _run(
             "AWS_REGION": region.target.s3_region,
             "TMPDIR": directory,
         }
+        style = region.target.addressing_style
         if ca_file := ca_file_for(region.target.authority):
             environment["AWS_CA_BUNDLE"] = ca_file
         with (
             log.open("wb") as output,
             child_process(
-                [*_RUCKETCTL, *arguments, f"--report={report}"],
+                [*_RUCKETCTL, *arguments, f"--addressing-style={style}", f"--report={report}"],
                 _kill_with_children,
                 env=environment,
                 stdin=subprocess.DEVNULL,

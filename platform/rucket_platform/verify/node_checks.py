@@ -14,9 +14,12 @@ from botocore.parsers import ResponseParserError
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.clients.retries import Cause, cause_of
+from rucket_platform.errors import TargetError
 from rucket_platform.stacks.status import format_size
 from rucket_platform.substrates.pods import SETTINGS, is_ready, problem_of
+from rucket_platform.targets.endpoint_check import WrongEndpoint
 from rucket_platform.targets.product import identify
+from rucket_platform.targets.reachability import checked_target
 from rucket_platform.verify.results import CheckEnded, Evidence, Status, require
 from rucket_platform.verify.runner import explain
 
@@ -35,13 +38,17 @@ _SAMPLE_SIZES_BYTES = (512 * 1024, 2 * 1024 * 1024)
 def check_endpoint(region: Region, scratch: Scratch) -> Evidence:
     """Check the only URL of a store. A failure may be the caller's, so it is inconclusive."""
     url = region.target.endpoint
+    bucket, prefix = (one.name, one.prefix) if (one := scratch.existing) else (None, "")
     try:
+        region.target = checked_target(region.target, bucket, prefix, scratch.retries)
         client = scratch.client(region.target.connection())
         if scratch.existing is None:
             client.list_buckets()
         else:
             scratch.existing.check_access(client)
-    except (BotoCoreError, ClientError, ResponseParserError) as error:
+    except WrongEndpoint as error:
+        return Evidence(str(error), Status.UNCHECKED)
+    except (BotoCoreError, ClientError, ResponseParserError, TargetError) as error:
         advice = "Check the URL, the key and --s3-region."
         if scratch.existing is not None:
             advice = "Check the URL, the key, --s3-region, --bucket and --prefix."

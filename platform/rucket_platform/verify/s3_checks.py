@@ -246,7 +246,9 @@ class S3Checks:
                     self._progress.log(f"shrinking the example of {difference.name}")
                     share_s = (deadline_s - now_s) / (len(found) - number)
                     finding = self._campaign.shrink(finding, now_s + share_s)
-                files[file_name(difference)] = script(finding).encode()
+                is_virtual = self._region.target.connection().uses_virtual_hosts
+                text = script(finding, uses_virtual_hosts=is_virtual)
+                files[file_name(difference)] = text.encode()
         first = found[0]
         return Evidence(
             f"{first.text} `{file_name(first)}` in the report's folder reproduces this.",

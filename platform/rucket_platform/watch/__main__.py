@@ -12,10 +12,11 @@ import subprocess
 import sys
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, get_args
 
 from prometheus_client import start_http_server
 
+from rucket_platform.clients.connection import AddressingStyle
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import TargetError
 from rucket_platform.watch.canary import INTERVAL_S, Canary
@@ -24,7 +25,7 @@ from rucket_platform.watch.config import Config, parse_config
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-_ENDPOINT_OPTIONS = ("users", "aws_profile", "s3_region")
+_ENDPOINT_OPTIONS = ("users", "aws_profile", "s3_region", "addressing_style")
 _SELECTION_OPTIONS = (*_ENDPOINT_OPTIONS, "ca_bundle", "bucket", "prefix")
 
 _logger = logging.getLogger(__name__)
@@ -135,6 +136,12 @@ def _parser() -> argparse.ArgumentParser:
         ("--ca-bundle", "FILE", "CA certificates in PEM format"),
     ):
         parser.add_argument(flag, metavar=metavar, help=description)
+    parser.add_argument(
+        "--addressing-style",
+        choices=get_args(AddressingStyle),
+        help="whether the path or the host name of --endpoint has the bucket (default: the "
+        "profile's, or auto)",
+    )
     parser.add_argument(
         "--state",
         metavar="DIRECTORY",

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
-from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.connection import AddressingStyle, Connection
 from rucket_platform.errors import TargetError
 
 _Text = Annotated[str, msgspec.Meta(min_length=1)]
@@ -29,6 +29,7 @@ class Region(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     token: str | None = None
     authority: _Text | None = None
     proxy: str | None = None
+    addressing_style: AddressingStyle = "auto"
 
     @classmethod
     def from_connection(cls, name: str, endpoints: tuple[str, ...], given: Connection) -> Self:
@@ -42,6 +43,7 @@ class Region(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             given.session_token,
             given.authority,
             given.proxy,
+            given.addressing_style,
         )
 
     def __post_init__(self) -> None:

@@ -36,7 +36,12 @@ def _print_config(options: argparse.Namespace) -> ExitCode:
     else:
         endpoint, profile = given["endpoint"], given["aws_profile"]
         target = endpoint_target(
-            endpoint, given["s3_region"], users, profile=profile, ca_bundle=bundle
+            endpoint,
+            given["s3_region"],
+            users,
+            profile=profile,
+            ca_bundle=bundle,
+            addressing_style=given.get("addressing_style"),
         )
         config = {"regions": [_region("default", target, target.accounts[0])]}
     json.dump({"bucket": bucket, "prefix": prefix, **config}, sys.stdout)
@@ -76,6 +81,7 @@ def _region(name: str, target: Target, account: Account) -> dict[str, Any]:
         "token": account.session_token,
         "authority": target.authority,
         "proxy": target.connection().proxy,
+        "addressing_style": target.addressing_style,
     }
 
 

@@ -13,6 +13,7 @@ from xml.etree import ElementTree as ET
 from rucket_platform.clients.connection import Connection
 from rucket_platform.s3model.signing import Signer, in_header, prepare
 from rucket_platform.s3model.transport import NoResponse, Transport
+from rucket_platform.targets.endpoint_check import EndpointUnchecked, WrongEndpoint, check_endpoint
 
 if TYPE_CHECKING:
     import threading
@@ -61,7 +62,7 @@ class Store:
         self.location = f"s3://{bucket}/{prefix}"
         self._region, self._bucket, self._prefix = region, bucket, prefix
         self._stopping = stopping
-        self._transports = [_transport(region, url) for url in region.endpoints]
+        self._routes: dict[str, tuple[Transport, str]] = {}
         self._position = 0
         self._uncleaned_writes = 0
         self._has_versions = False
@@ -69,7 +70,7 @@ class Store:
 
     def close(self) -> None:
         """Close the connections."""
-        for transport in self._transports:
+        for transport, _ in list(self._routes.values()):
             transport.close()
 
     def create_bucket(self) -> None:
@@ -190,10 +191,14 @@ class Store:
             url += f"?{urlencode(query, quote_via=quote)}"
         request = SimpleNamespace(method=method, url=url, headers=headers or {}, body=body)
         signer = Signer(self._region, self._region.s3_region, datetime.now(UTC), flaw="")
-        prepare(request, signer, in_header)
-        following = (position + 1) % len(self._transports)
+        following = (position + 1) % len(self._region.endpoints)
         try:
-            reply = self._transports[position].send(request)
+            transport, domain = self._route(endpoint)
+            prepare(request, signer, in_header, VirtualHost=domain)
+            reply = transport.send(request)
+        except (EndpointUnchecked, WrongEndpoint) as error:
+            self._position = following
+            raise CheckFailed(str(error).rstrip(".")) from error
         except NoResponse as error:
             self._position = following
             raise CheckFailed(f"{endpoint} did not complete a {method} request: {error}") from error
@@ -205,14 +210,21 @@ class Store:
         reason = f"{endpoint} responded to a {method} request with {reply.status} {code}"
         raise CheckFailed(reason.rstrip(), reply.status, code)
 
-
-def _transport(region: Region, endpoint: str) -> Transport:
-    connection = Connection(
-        endpoint,
-        region.s3_region,
-        region.access_key,
-        region.secret_key,
-        authority=region.authority,
-        proxy=region.proxy,
-    )
-    return Transport(connection, _TIMEOUT_S)
+    def _route(self, endpoint: str) -> tuple[Transport, str]:
+        """Check an endpoint before its first use. Returns its transport and the bucket's domain."""
+        if endpoint in self._routes:
+            return self._routes[endpoint]
+        region = self._region
+        connection = Connection(
+            endpoint,
+            region.s3_region,
+            region.access_key,
+            region.secret_key,
+            authority=region.authority,
+            session_token=region.token,
+            proxy=region.proxy,
+            addressing_style=region.addressing_style,
+        )
+        connection = check_endpoint(connection, self._bucket, self._prefix, timeout_s=_TIMEOUT_S)
+        route = Transport(connection, _TIMEOUT_S), connection.domain_for(self._bucket)
+        return self._routes.setdefault(endpoint, route)

@@ -1,6 +1,7 @@
 """The harnesses delete their bucket even if the response to its creation is lost."""
 
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
@@ -60,6 +61,39 @@ def test_a_bucket_that_already_existed_is_not_deleted(rucket_faults, target, run
     run(target)
 
     assert {request.operation for request in rucket_faults.requests()} == {"CreateBucket"}
+
+
+def pretend(client, operation):
+    """Report success for an operation without sending it."""
+    response = SimpleNamespace(status_code=200), {}
+    client.meta.events.register(f"before-call.s3.{operation}", lambda **_: response)
+    return client
+
+
+@pytest.mark.parametrize("operation", ["DeleteObjects", "AbortMultipartUpload"])
+def test_a_prefix_counts_as_deleted_only_if_a_listing_confirms_it(
+    monkeypatch, rucket_bucket, target, operation
+):
+    where, create = {"Bucket": rucket_bucket.name, "Key": "run/key"}, cleanup.s3_client
+    rucket_bucket.client.put_object(**where)
+    rucket_bucket.client.create_multipart_upload(**where)
+    with monkeypatch.context() as patch:
+        patch.setattr(cleanup, "_CONFIRMATION_PAUSES_S", (0, 0))
+        patch.setattr(cleanup, "s3_client", lambda *a, **k: pretend(create(*a, **k), operation))
+        remainder = cleanup.remove_prefix(target.connection(), rucket_bucket.name, "run/")
+
+    assert "still lists it" in remainder.text
+    assert remainder.has_objects == (operation == "DeleteObjects")
+    assert cleanup.remove_prefix(target.connection(), rucket_bucket.name, "run/") is None
+
+
+def test_a_bucket_that_survives_its_deletion_is_named(monkeypatch, capsys, rucket_bucket, target):
+    monkeypatch.setattr(cleanup, "_CONFIRMATION_PAUSES_S", (0, 0))
+    monkeypatch.setattr(cleanup.Buckets, "delete", lambda *_, **__: None)
+
+    cleanup.remove_bucket(target.connection(), rucket_bucket.name, Progress(Console(width=500)))
+
+    assert "the bucket still exists" in capsys.readouterr().out
 
 
 def test_a_bucket_that_cannot_be_deleted_is_named(monkeypatch, capsys, target):

@@ -9,6 +9,7 @@ from rucket_platform.front.listener import Listener
 from rucket_platform.front.regions import Node, Region, Regions
 from rucket_platform.front.saved_state import SavedState
 from rucket_platform.front.steering import Steering
+from tests.support.async_servers import close_server
 from tests.support.polling import wait_until_async
 from tests.support.server import free_ports
 
@@ -146,5 +147,7 @@ async def scripted_lab(directory, names=("eu", "us")):
     finally:
         for region in lab.regions:
             region.may_respond.set()
-        for each in (*servers, *(client.writer for client in lab.clients)):
-            each.close()
+        for client in lab.clients:
+            client.writer.close()
+        for server in servers:
+            await close_server(server)

@@ -14,6 +14,7 @@ import uvloop
 from rucket_platform.front.health_checks import HealthChecker
 from rucket_platform.front.listener import Listener
 from rucket_platform.front.regions import Node, Region, Regions
+from tests.support.async_servers import close_server
 from tests.support.server import free_ports
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ async def front_before(serve: Serve, **options: int) -> AsyncIterator[Front]:
             yield front
         finally:
             await front.listener.close(0)
-            server.close()
+            await close_server(server)
 
 
 async def echo_at_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

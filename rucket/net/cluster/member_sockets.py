@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
 
+from rucket.model.encoding.bind_address import NOWHERE
 from rucket.net.cluster.member_handshake import (
     MEMBER_FEATURE_LEVEL,
     UnknownHelloError,
@@ -35,6 +36,7 @@ from rucket.net.sockets.acceptor import (
     has_disconnected,
     peek_first_bytes,
 )
+from rucket.net.sockets.client_transports import connect_socket, open_transport
 from rucket.net.sockets.framed_connection import FramedConnection, FramingFault
 from rucket.ports.member_transport import MemberTransport
 from rucket.ports.transport import Connection, ConnectionLostError, Listener
@@ -111,6 +113,8 @@ class MemberSockets(MemberTransport):
     @override
     async def connect(self, member: str) -> Connection:
         host, port = self.addresses[member]
+        if (host, port) == (NOWHERE.host, NOWHERE.port):
+            raise ConnectionLostError(f"can't connect to node {member}: its address is unknown")
         connection = FramedConnection()
         with ExitStack() as cleanup:
             cleanup.callback(connection.abort)
@@ -130,18 +134,10 @@ class MemberSockets(MemberTransport):
     async def _connect_tls(
         self, connection: FramedConnection, member: str, address: Address
     ) -> None:
-        loop = asyncio.get_running_loop()
-        with socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET) as sock:
-            sock.settimeout(0)
-            await loop.sock_connect(sock, address)
+        tls, name = self.identity.client, server_name(member)
+        with await connect_socket(*address) as sock:
             try:
-                await loop.create_connection(
-                    lambda: connection,
-                    sock=sock.dup(),
-                    ssl=self.identity.client,
-                    server_hostname=server_name(member),
-                    ssl_shutdown_timeout=self.timeout_s,
-                )
+                await open_transport(lambda: connection, sock.dup(), tls, name, self.timeout_s)
             except ssl.SSLCertVerificationError:
                 # The event loop discards OpenSSL's alert. Without an alert, the peer cannot
                 # distinguish a rejected certificate from a timeout.

@@ -3,16 +3,40 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, TypeVar
+import socket
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import uvloop
 
 if TYPE_CHECKING:
-    import socket
     import ssl
     from collections.abc import Callable
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+async def connect_socket(host: str, port: int) -> socket.socket:
+    """Returns a non-blocking socket that is connected to the first responding address of a host.
+
+    Raises:
+        OSError: the name is unknown, or no address accepts the connection.
+    """
+    loop = asyncio.get_running_loop()
+    *others, last = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+
+    async def connect(family: int, address: tuple[Any, ...]) -> socket.socket:
+        with ExitStack() as cleanup:
+            sock = cleanup.enter_context(socket.socket(family))
+            sock.settimeout(0)
+            await loop.sock_connect(sock, address)
+            cleanup.pop_all()
+            return sock
+
+    for family, *_, address in others:
+        with suppress(OSError):
+            return await connect(family, address)
+    return await connect(last[0], last[-1])
 
 
 async def open_transport(
@@ -20,6 +44,7 @@ async def open_transport(
     sock: socket.socket,
     tls: ssl.SSLContext | None,
     server_name: str,
+    shutdown_timeout_s: float | None = None,
 ) -> P:
     """Performs the client's TLS handshake, if any. The caller must not use `sock` afterwards.
 
@@ -33,7 +58,11 @@ async def open_transport(
     loop = asyncio.get_running_loop()
     try:
         _, protocol = await loop.create_connection(
-            create_protocol, sock=sock, ssl=tls, server_hostname=server_name if tls else None
+            create_protocol,
+            sock=sock,
+            ssl=tls,
+            server_hostname=server_name if tls else None,
+            ssl_shutdown_timeout=shutdown_timeout_s,
         )
     finally:
         if isinstance(loop, uvloop.Loop):

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
+from rucket.model.encoding.bind_address import NOWHERE
 from rucket.net.cluster.member_handshake import MEMBER_FEATURE_LEVEL, encode_member_hello
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.cluster.member_sockets import (
@@ -375,5 +376,31 @@ def test_a_member_that_does_not_answer_is_given_up() -> None:
             region.addresses["a"] = hanging.getsockname()
             with pytest.raises(ConnectionLostError, match=r"no response within 0\.2 s"):
                 await region.member("b", timeout_s=0.2).connect("a")
+
+    _run(scenario)
+
+
+def test_every_address_of_a_name_is_tried():
+    async def scenario(region):
+        with closing(await region.listen("a")):
+            port = region.addresses["a"][1]
+            region.addresses |= {"a": ("a.invalid", port), "b": (HOST, 0)}
+            kind = socket.AF_INET, socket.SOCK_STREAM, 0, ""
+
+            async def resolve(*_, **__):
+                return [(*kind, ("127.0.0.2", port)), (*kind, (HOST, port))]
+
+            asyncio.get_running_loop().getaddrinfo = resolve
+            with closing(await region.member("b").connect("a")) as connection:
+                assert await _send_request(connection, b"found") == [b"b found"]
+
+    _run(scenario, asyncio.new_event_loop)
+
+
+def test_a_node_without_an_address_is_not_reported_with_the_placeholder():
+    async def scenario(region):
+        region.addresses["a"] = (NOWHERE.host, NOWHERE.port)
+        with pytest.raises(ConnectionLostError, match=r"node a: its address is unknown$"):
+            await region.member("b").connect("a")
 
     _run(scenario)

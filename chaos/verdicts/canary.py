@@ -48,7 +48,9 @@ def running_canary(target: Target, progress: Progress, *, has_regions: bool) -> 
     with ExitStack() as stack:
         stack.callback(remove_bucket, connection, bucket, progress)
         state = Path(stack.enter_context(TemporaryDirectory(prefix="rucket-canary-")))
-        canary = stack.enter_context(closing(Canary(config, state, _INTERVAL_S)))
+        # The verdict needs every byte of every object, so this canary never samples.
+        canary = Canary(config, state, _INTERVAL_S, full_read_rounds=1)
+        stack.enter_context(closing(canary))
         stack.enter_context(canary.running())
         if not _await_full_check(canary):
             raise ChaosError("no fault was injected, because the canary could not use its bucket")

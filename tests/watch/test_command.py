@@ -16,6 +16,7 @@ import pytest
 from rucket_platform.errors import TargetError
 from rucket_platform.image.packages import canary_files
 from rucket_platform.wait import wait_until
+from rucket_platform.watch.__main__ import main
 from rucket_platform.watch.config import parse_config
 from tests.support.server import free_ports
 
@@ -65,8 +66,8 @@ def test_a_loss_is_found_after_the_canary_was_killed(target, s3, tmp_path):
     name = manifest["entries"][0]["name"]
     s3.delete_object(Bucket="rucket-canary", Key=f"canary/{manifest['instance']}/{name}")
 
-    lost = 'rucket_canary_damaged_objects{kind="lost",region="default"}'
-    with _running(command, tmp_path, lost, env=environment) as process:
+    lost = 'rucket_canary_damaged_objects{kind="lost",region="renamed"}'
+    with _running([*command, "--name=renamed"], tmp_path, lost, env=environment) as process:
         process.terminate()
         assert process.wait() == 0
 
@@ -112,6 +113,11 @@ def test_an_invalid_configuration_is_explained_without_its_secrets(changes, mess
     with pytest.raises(TargetError, match=message) as error:
         parse_config(json.dumps(_CONFIG | changes).encode(), "the file")
     assert "s3cret" not in str(error.value)
+
+
+def test_only_an_endpoint_can_be_given_a_name(capsys):
+    assert main(["--config=missing.json", "--name=eu"]) != 0
+    assert "--name cannot be combined with --config" in capsys.readouterr().err
 
 
 def test_a_configuration_from_windows_is_accepted_and_a_damaged_one_never_crashes():

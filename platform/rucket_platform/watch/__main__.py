@@ -14,6 +14,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, get_args
 
+from msgspec.structs import replace
 from prometheus_client import start_http_server
 
 from rucket_platform.clients.connection import AddressingStyle
@@ -42,7 +43,10 @@ def _watch(options: argparse.Namespace) -> ExitCode:
         return ExitCode.UNJUDGED
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s", datefmt="%F %T")
     state = options.state or _default_state(config)
-    with closing(Canary(config, state, options.interval)) as canary, _serving(canary, options):
+    if options.name is not None:
+        config = replace(config, regions=(replace(config.regions[0], name=options.name),))
+    canary = Canary(config, state, options.interval, allows_renaming=options.endpoint is not None)
+    with closing(canary), _serving(canary, options):
         # A service or a resumed canary must also start during an outage, to report that outage.
         if options.config is None and not canary.manifest.entries():
             canary.check_access(creates_bucket=options.bucket is None)
@@ -61,7 +65,8 @@ def _watch(options: argparse.Namespace) -> ExitCode:
 def _load_config(options: argparse.Namespace) -> Config | None:
     """Return the configuration, or None if the child process has reported an error."""
     if options.endpoint is None:
-        for name in _ENDPOINT_OPTIONS if options.config is None else _SELECTION_OPTIONS:
+        unsuitable = _ENDPOINT_OPTIONS if options.config is None else _SELECTION_OPTIONS
+        for name in ("name", *unsuitable):
             if getattr(options, name) is not None:
                 raise TargetError(
                     f"--{name.replace('_', '-')} cannot be combined with "
@@ -115,6 +120,12 @@ def _interval(text: str) -> float:
     raise argparse.ArgumentTypeError("use a number of seconds from 0.1 to 3600")
 
 
+def _name(text: str) -> str:
+    if not text.strip() or not text.isprintable():
+        raise argparse.ArgumentTypeError("use a name such as minio-eu")
+    return text
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="rucketctl watch",
@@ -141,6 +152,12 @@ def _parser() -> argparse.ArgumentParser:
         choices=get_args(AddressingStyle),
         help="whether the path or the host name of --endpoint has the bucket (default: the "
         "profile's, or auto)",
+    )
+    parser.add_argument(
+        "--name",
+        metavar="NAME",
+        type=_name,
+        help="value of the label `region` for --endpoint (default: default)",
     )
     parser.add_argument(
         "--state",

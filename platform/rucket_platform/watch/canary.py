@@ -12,7 +12,7 @@ from rucket_platform.errors import TargetError
 from rucket_platform.watch.link_probe import LinkProbe
 from rucket_platform.watch.manifest import open_manifest
 from rucket_platform.watch.metrics import Metrics
-from rucket_platform.watch.region_probe import RegionProbe
+from rucket_platform.watch.region_probe import FULL_READ_ROUNDS, RegionProbe
 from rucket_platform.watch.store import CheckFailed, NotChecked, Store
 
 if TYPE_CHECKING:
@@ -30,6 +30,10 @@ _logger = logging.getLogger(__name__)
 class Canary:
     """The probes of one configuration. The state directory is locked until `close`.
 
+    Args:
+        full_read_rounds: Every object is read in full at least once in this number of rounds.
+        allows_renaming: Whether the only region may have had another name in the manifest.
+
     Attributes:
         stopping: Set when the canary stops, or when a probe has crashed.
 
@@ -37,21 +41,35 @@ class Canary:
         TargetError: The manifest is unusable.
     """
 
-    def __init__(self, config: Config, state: Path, interval_s: float = INTERVAL_S) -> None:
+    def __init__(
+        self,
+        config: Config,
+        state: Path,
+        interval_s: float = INTERVAL_S,
+        *,
+        full_read_rounds: int = FULL_READ_ROUNDS,
+        allows_renaming: bool = False,
+    ) -> None:
         self._resources = ExitStack()
         self._acknowledgement = state / "acknowledge"
         self._interval_s = interval_s
         self._errors: list[Exception] = []
         self.manifest = manifest = self._resources.enter_context(open_manifest(state, config))
+        if allows_renaming:
+            manifest.adopt_only_region(config.regions[0].name)
         self.metrics = metrics = Metrics()
         self.stopping = threading.Event()
         self._stores = stores = {
             region.name: self._resources.enter_context(
-                closing(Store(region, config.bucket, manifest.prefix, self.stopping))
+                closing(Store(region, config.bucket, manifest.prefix, self.stopping, manifest.save))
             )
             for region in config.regions
         }
-        self.regions = [RegionProbe(store, manifest, metrics) for store in stores.values()]
+        for source, target in config.directions:
+            stores[source].destinations.append(stores[target])
+        self.regions = [
+            RegionProbe(store, manifest, metrics, full_read_rounds) for store in stores.values()
+        ]
         self.links = [
             LinkProbe(stores[source], stores[target], manifest, metrics, interval_s, self.stopping)
             for source, target in dict.fromkeys(config.directions)

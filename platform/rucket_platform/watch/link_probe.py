@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rucket_platform.watch.manifest import Entry, new_name
 from rucket_platform.watch.metrics import Result, Tally
-from rucket_platform.watch.region_probe import record_damage
+from rucket_platform.watch.region_probe import RECENT_SIZE, record_damage
 from rucket_platform.watch.store import CheckFailed, NotChecked
 
 if TYPE_CHECKING:
@@ -24,7 +24,6 @@ STALLED_ROUNDS = 4
 
 # The source may have lost the change, so a new object eventually takes its place.
 _ABANDONED_ROUNDS = 20
-_SIZE = 40_000
 _PAUSE_S_MIN = 0.2
 _ENTRIES_MAX = 6
 
@@ -55,7 +54,8 @@ class LinkProbe:
 
     def run_round(self) -> None:
         """Replicate one object. This takes many intervals if replication has stalled."""
-        entry = Entry(self._destination.name, new_name("replica"), _SIZE, source=self._source.name)
+        name = new_name("replica")
+        entry = Entry(self._destination.name, name, RECENT_SIZE, source=self._source.name)
         try:
             with self._manifest.in_flight(entry.name):
                 self._replicate(entry)

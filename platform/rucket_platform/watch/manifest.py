@@ -19,6 +19,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from rucket_platform.errors import TargetError
 
@@ -97,6 +98,18 @@ class Manifest:
         self._entries = {one.name: one for one in self._document.entries if one.region in regions}
         self._in_flight: set[str] = set()
         self._lock = threading.Lock()
+
+    def adopt_only_region(self, name: str) -> None:
+        """Keep the saved entries under a new region name, if they all belong to one region."""
+        with self._lock:
+            saved = self._document.entries
+            if len({(one.region, one.source) for one in saved}) == 1:
+                self._entries = {one.name: replace(one, region=name) for one in saved}
+
+    def save(self) -> None:
+        """Make the prefix durable, even if there are no entries yet."""
+        with self._lock:
+            self._save()
 
     def entries(self, region: str | None = None) -> list[Entry]:
         """Return the entries of one region or of all regions, oldest first."""

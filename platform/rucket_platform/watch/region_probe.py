@@ -7,7 +7,7 @@ import math
 import time
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
@@ -23,14 +23,18 @@ if TYPE_CHECKING:
     from rucket_platform.watch.store import Store
 
 ROUNDS_PER_PASS = 3
-"""Every entry is read at least once in this number of rounds."""
+"""Every entry is read or sampled at least once in this number of rounds."""
+FULL_READ_ROUNDS = 60
+"""Every object is read in full at least once in this number of rounds. Downloads cost money."""
+RECENT_SIZE = 9000
+"""The size of the objects that each round writes. Rucket stores up to 8 KiB in its index."""
 UNREADABLE_ROUNDS = 3
 """An object is unreadable if its read fails in this many rounds while a new object is readable."""
 
 # Stores keep small, medium and large objects in different ways.
 _OLD_SIZES = (1, 1024, 20_000, 200_000, 1_100_000)
 _OLD_DELETED_SIZES = (1024, 200_000)
-_RECENT_SIZE = 40_000
+_SAMPLE_SIZE = 256
 _RECENT_COUNT = 4
 _RECENT_DAMAGED_MAX = 20
 _CHECKS = ("write", "read", "list", "delete", "integrity", "cleanup")
@@ -38,10 +42,24 @@ _CHECKS = ("write", "read", "list", "delete", "integrity", "cleanup")
 _logger = logging.getLogger(__name__)
 
 
+class _FullRead(NamedTuple):
+    round_number: int
+    identity: tuple[str, str]
+
+
 class RegionProbe:
     """The checks of one region. Only one thread may run its rounds."""
 
-    def __init__(self, store: Store, manifest: Manifest, metrics: Metrics) -> None:
+    def __init__(
+        self,
+        store: Store,
+        manifest: Manifest,
+        metrics: Metrics,
+        full_read_rounds: int = FULL_READ_ROUNDS,
+    ) -> None:
+        self._full_read_rounds = full_read_rounds
+        self._round_number = 0
+        self._full_reads: dict[str, _FullRead] = {}
         self._store, self._manifest, self._metrics = store, manifest, metrics
         self._region = region = store.name
         self._tallies = {
@@ -67,7 +85,8 @@ class RegionProbe:
 
     def run_round(self) -> None:
         """Run each check once."""
-        entry = Entry(self._region, new_name("recent"), _RECENT_SIZE)
+        self._round_number += 1
+        entry = Entry(self._region, new_name("recent"), RECENT_SIZE)
         is_written = self._run("write", partial(self._write, entry))
         is_readable = self._run("read", partial(self._read, entry, is_written=is_written))
         self._run("list", self._list)
@@ -96,8 +115,7 @@ class RegionProbe:
     def _write(self, entry: Entry) -> None:
         self._add_old_objects()
         with self._manifest.in_flight(entry.name):
-            with self._timed("write"):
-                self._store.put(entry.name, entry.body())
+            self._store.put(entry.name, entry.body(), self._timed("write"))
             self._manifest.record(entry)
 
     def _add_old_objects(self) -> None:
@@ -139,13 +157,17 @@ class RegionProbe:
         self._suspects = {
             name: count for name, count in self._suspects.items() if name in self._checked_s
         }
+        self._full_reads = {
+            name: read for name, read in self._full_reads.items() if name in self._checked_s
+        }
         entries.sort(key=lambda entry: self._checked_s[entry.name])
         due = [entry for entry in entries if entry.name not in self._suspects]
         due = due[: math.ceil(len(entries) / ROUNDS_PER_PASS)]
         problem = "" if entries else "the manifest has no objects yet"
         for entry in due + [entry for entry in entries if entry.name in self._suspects]:
             try:
-                self._verify(entry)
+                if self._needs_full_read(entry) or not self._sample(entry):
+                    self._verify(entry)
             except CheckFailed as error:
                 problem = str(error)
                 if not is_serving:
@@ -155,6 +177,28 @@ class RegionProbe:
             raise CheckFailed(f"damaged objects: {count}")
         if problem:
             raise NotChecked(problem)
+
+    def _needs_full_read(self, entry: Entry) -> bool:
+        last = self._full_reads.get(entry.name)
+        if last is None or entry.is_deleted or entry.damage or entry.name in self._suspects:
+            return True
+        # The entry's next turn may be a whole pass away.
+        return self._round_number + ROUNDS_PER_PASS > last.round_number + self._full_read_rounds
+
+    def _sample(self, entry: Entry) -> bool:
+        """Judge an object by its first bytes. Return False if its ETag or size has changed."""
+        found = self._store.download(entry.name, _SAMPLE_SIZE)
+        if found is None:
+            self._conclude(entry, Damage.LOST)
+            return True
+        # A store or a proxy may ignore the range.
+        if found.body not in (entry.body()[:_SAMPLE_SIZE], entry.body()):
+            self._conclude(entry, Damage.CORRUPTED)
+            return True
+        if found.identity != self._full_reads[entry.name].identity:
+            return False
+        self._conclude(entry, None)
+        return True
 
     def _note_failed_read(self, entry: Entry) -> None:
         """Count a failure, because a store with checksums reports corruption only as an error."""
@@ -198,7 +242,11 @@ class RegionProbe:
             raise NotChecked(f"the object is {damage}")
 
     def _verify(self, entry: Entry) -> Damage | None:
-        damage = entry.judge(self._store.get(entry.name, entry.size))
+        # The additional byte reveals an object that has grown.
+        found = self._store.download(entry.name, entry.size + 1)
+        damage = entry.judge(None if found is None else found.body)
+        if found is not None:
+            self._full_reads[entry.name] = _FullRead(self._round_number, found.identity)
         self._conclude(entry, damage)
         return damage
 

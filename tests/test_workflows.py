@@ -14,6 +14,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
 import yaml
 
 from rucket_platform.tools.helm import HELM_VERSION
@@ -111,9 +112,49 @@ def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -
     assert full <= make_targets()
 
 
-def test_the_weekly_workflow_runs_every_part_of_the_full_tier() -> None:
-    assert _jobs("full.yml")["part"]["strategy"]["matrix"]["part"] == sorted(_parts("full"))
+def _selected(script: str, part: str) -> list[str]:
+    return [step for step in _steps(script) if f"{step.split()[2]}-".startswith(f"{part}-")]
+
+
+def test_the_weekly_workflow_runs_every_step_of_the_full_tier_once() -> None:
+    parts = _jobs("full.yml")["part"]["strategy"]["matrix"]["part"]
+    selections = [_selected("full", part) for part in parts]
+
+    assert all(selections)
+    assert sorted(step for steps in selections for step in steps) == sorted(_steps("full"))
     assert _jobs("weekly.yml")["full"]["uses"] == "./.github/workflows/full.yml"
+
+
+@pytest.mark.parametrize(
+    ("script", "workflow", "name"), [("run", "tests.yml", "merge"), ("full", "full.yml", "part")]
+)
+def test_the_limits_of_the_steps_fit_into_their_hosted_job(script, workflow, name) -> None:
+    job = _jobs(workflow)[name]
+    parts = next(iter(job["strategy"]["matrix"].values()))
+    preparation = re.findall(r"run_command (\d+) ", (_ROOT / ".ci" / "steps.sh").read_text())
+    available = job["with"]["minutes"] - sum(map(int, preparation))
+    needed = {part: sum(int(one.split()[1]) for one in _selected(script, part)) for part in parts}
+
+    assert preparation
+    assert job["with"]["minutes"] <= 360  # GitHub's limit
+    assert {part: minutes for part, minutes in needed.items() if minutes > available} == {}
+
+
+def test_other_users_can_enter_the_home_directory_of_a_hosted_runner(tmp_path) -> None:
+    tmp_path.chmod(0o750)
+    (opening,) = (command for command in _commands(_preparation()) if "$HOME" in command)
+
+    subprocess.run(["bash", "-ec", opening], env=os.environ | {"HOME": str(tmp_path)}, check=True)
+
+    assert tmp_path.stat().st_mode & 0o777 == 0o751
+
+
+def test_every_hosted_job_that_runs_as_root_is_prepared_first() -> None:
+    for workflow in _WORKFLOWS.glob("*.yml"):
+        for name, job in _jobs(workflow.name).items():
+            steps = job.get("steps", [])
+            unprepared = takewhile(lambda step: step.get("uses") != _PREPARE, steps)
+            assert "sudo" not in "".join(_commands(list(unprepared))), name
 
 
 def test_the_full_tier_runs_every_shard_of_a_suite_once() -> None:
@@ -194,7 +235,7 @@ def test_hosted_jobs_use_the_pinned_helm_and_pulumi(tmp_path) -> None:
     for program in ("helm", "pulumi"):
         (tmp_path / program).touch(0o755)
     (tmp_path / "rm").symlink_to(shutil.which("rm"))
-    (removal,) = _commands(_preparation())
+    (removal,) = (command for command in _commands(_preparation()) if "helm" in command)
     environment = {"PATH": str(tmp_path), "GITHUB_ENV": os.devnull}
     script = f'sudo() {{ "$@"; }}\n{removal}'
     subprocess.run([shutil.which("bash"), "-ec", script], env=environment, check=True)

@@ -14,7 +14,29 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, release, simulators, slow, soak, versions]
+        # GitHub cancels a job after six hours, so each simulator has its own job.
+        part:
+          - chaos
+          - conformance
+          - deploy
+          - fuzz
+          - hosts
+          - integrations
+          - kubernetes
+          - release
+          - simulators-anomalies
+          - simulators-cluster
+          - simulators-consensus
+          - simulators-database
+          - simulators-geo
+          - simulators-guarantees
+          - simulators-machine
+          - simulators-postgres
+          - simulators-product
+          - simulators-server
+          - slow
+          - soak
+          - versions
         include:
           - part: chaos
             report: chaos-shards

@@ -16,6 +16,10 @@ runs:
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
+    # Some tests run the checkout's programs as other users, who cannot enter a directory with mode 0750.
+    - name: Open the home directory
+      shell: bash
+      run: chmod o+x "$HOME"
     # Rucket installs its pinned Helm and Pulumi only if PATH has no other version.
     - name: Remove the runner's Helm and Pulumi
       shell: bash

@@ -231,8 +231,8 @@ rucket-canary:
       - When you know the cause, create the file `acknowledge` in the canary's state directory.
   RucketCanaryFailing:
     expr: |
-      sum by (region, check) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
-        / sum by (region, check) (rate(rucket_canary_checks_total[2m])) > 0.5
+      sum without (result) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
+        / sum without (result) (rate(rucket_canary_checks_total[2m])) > 0.5
     for: 30s
     severity: critical
     summary: The canary's {{ $labels.check }} check fails in region {{ $labels.region }}
@@ -257,10 +257,10 @@ rucket-canary:
       - Check the network between the regions, and the free space at the destination.
   RucketCanaryNotChecking:
     expr: |
-      max by (region) (
+      max without (check, destination) (
         rucket_canary_unchecked_seconds > 300
-        or sum by (region, check) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
-        or sum by (region, destination) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
+        or sum without (result) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
+        or sum without (result) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
       )
     for: 2m
     severity: warning
@@ -273,13 +273,20 @@ rucket-canary:
       - Fix any failing check first, because other checks depend on its objects.
       - If the log shows no reason, restart the canary.
   RucketCanaryDown:
+    # A target can also disappear, but a new pod has new labels. So the targets are counted, and a
+    # short overlap of two pods does not raise the expected number.
     expr: |
+      up{job="rucket-canary"} == 0
+      or
+      max_over_time(min_over_time(count without (instance, pod) (up{job="rucket-canary"})[15m:5m])[1d:5m])
+        > count without (instance, pod) (up{job="rucket-canary"})
+      or
       count without (instance, pod) (last_over_time(up{job="rucket-canary"}[1d]))
-        unless ignoring (instance, pod) up{job="rucket-canary"} == 1
+        unless ignoring (instance, pod) up{job="rucket-canary"}
     for: 2m
     severity: warning
-    summary: The canary is not running
-    description: Prometheus cannot scrape the canary. If you turned it off, silence this alert for one day.
+    summary: A canary is not running
+    description: Prometheus cannot scrape {{ or $labels.instance "a canary that ran earlier" }}. If you turned it off, silence this alert for one day.
     scope: *canary
     guide: docs/guides/canary.md#in-a-stack
     steps:

@@ -655,8 +655,8 @@ groups:
       runbook: docs/reference/alerts.md#rucketcanarydamage
   - alert: RucketCanaryFailing
     expr: |-
-      sum by (region, check) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
-        / sum by (region, check) (rate(rucket_canary_checks_total[2m])) > 0.5
+      sum without (result) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
+        / sum without (result) (rate(rucket_canary_checks_total[2m])) > 0.5
     for: 30s
     labels:
       severity: critical
@@ -674,10 +674,10 @@ groups:
       runbook: docs/reference/alerts.md#rucketcanaryreplicationstalled
   - alert: RucketCanaryNotChecking
     expr: |-
-      max by (region) (
+      max without (check, destination) (
         rucket_canary_unchecked_seconds > 300
-        or sum by (region, check) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
-        or sum by (region, destination) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
+        or sum without (result) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
+        or sum without (result) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
       )
     for: 2m
     labels:
@@ -688,12 +688,17 @@ groups:
       runbook: docs/reference/alerts.md#rucketcanarynotchecking
   - alert: RucketCanaryDown
     expr: |-
+      up{job="rucket-canary"} == 0
+      or
+      max_over_time(min_over_time(count without (instance, pod) (up{job="rucket-canary"})[15m:5m])[1d:5m])
+        > count without (instance, pod) (up{job="rucket-canary"})
+      or
       count without (instance, pod) (last_over_time(up{job="rucket-canary"}[1d]))
-        unless ignoring (instance, pod) up{job="rucket-canary"} == 1
+        unless ignoring (instance, pod) up{job="rucket-canary"}
     for: 2m
     labels:
       severity: warning
     annotations:
-      summary: The canary is not running
-      description: Prometheus cannot scrape the canary. If you turned it off, silence this alert for one day.
+      summary: A canary is not running
+      description: Prometheus cannot scrape {{ or $labels.instance "a canary that ran earlier" }}. If you turned it off, silence this alert for one day.
       runbook: docs/reference/alerts.md#rucketcanarydown

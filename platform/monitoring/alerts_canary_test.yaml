@@ -55,3 +55,35 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: &down [{labels: '{alertname="RucketCanaryDown"}', value: 1}]}
       - {expr: *firing, eval_time: 25m, exp_samples: []}
       - {expr: *firing, eval_time: 35m, exp_samples: *down}
+  - name: Healthy canaries with the same region do not hide a failing or an idle canary
+    interval: 1m
+    input_series:
+      - {series: 'rucket_canary_checks_total{instance="a", region="eu", check="write", result="passed"}', values: "0+4x10 40x20"}
+      - {series: 'rucket_canary_checks_total{instance="a", region="eu", check="write", result="failed"}', values: "0x10 4+4x20"}
+      - {series: 'rucket_canary_checks_total{instance="b", region="eu", check="write", result="passed"}', values: "0+4x10 40x20"}
+      - {series: 'rucket_canary_checks_total{instance="c", region="eu", check="write", result="passed"}', values: "0+4x30"}
+      - {series: 'rucket_canary_replication_checks_total{instance="c", region="eu", destination="us", result="passed"}', values: "0+4x30"}
+      - {series: 'rucket_canary_replication_checks_total{instance="d", region="eu", destination="us", result="passed"}', values: "0+4x10 40x20"}
+    promql_expr_test:
+      - expr: &instances count by (alertname, instance) (ALERTS{alertname=~"RucketCanary.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RucketCanaryFailing", instance="a"}', value: 1}
+          - {labels: '{alertname="RucketCanaryNotChecking", instance="b"}', value: 1}
+          - {labels: '{alertname="RucketCanaryNotChecking", instance="d"}', value: 1}
+  - name: Beside a healthy canary, another canary stops, returns, and then disappears
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rucket-canary", instance="a"}', values: "1x10 0x9 1x9 stale"}
+      - {series: 'up{job="rucket-canary", instance="b"}', values: "1x40"}
+    promql_expr_test:
+      - {expr: *instances, eval_time: 15m, exp_samples: [{labels: '{alertname="RucketCanaryDown", instance="a"}', value: 1}]}
+      - {expr: *instances, eval_time: 25m, exp_samples: []}
+      - {expr: *instances, eval_time: 35m, exp_samples: *down}
+  - name: A new pod replaces the canary's pod after a short overlap
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rucket-canary", instance="a", pod="a"}', values: "1x14 stale"}
+      - {series: 'up{job="rucket-canary", instance="b", pod="b"}', values: "_x10 1x30"}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30m, exp_samples: []}

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import pulumi
 import pulumi_aws as aws
 from firewall import create_rules
-from instance_types import InstanceType, choose_instance_types
+from instance_types import InstanceType, check_zones, choose_instance_types
 from load_balancer import create_load_balancer, uses_tls
 from machines import Machine, attach_disks, create_instance, prepare_machine
 from network import Network, create_network
@@ -106,6 +106,7 @@ def _create_instances(
             machine.address,
             address=usable.apply(lambda values: str(values[0])),
             replication_address=machine.interface.private_ip if is_peered else None,
+            instance_id=instance.id,
         )
     return instances, addresses
 
@@ -136,6 +137,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
     types: dict[str, InstanceType] = {}
     for site in sites:
         planned = choose_instance_types(site, settings)
+        check_zones(site, planned, topology)
         check_vcpu_quota(site, planned)
         types |= planned
     networks = [create_network(site, topology) for site in sites]

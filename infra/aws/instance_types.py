@@ -8,10 +8,15 @@ from typing import TYPE_CHECKING
 
 import pulumi
 import pulumi_aws as aws
+from sites import zone_of
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from settings import AwsSettings
     from sites import Site
+
+    from rucket_platform.topology import Topology
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,3 +59,52 @@ def choose_instance_types(site: Site, settings: AwsSettings) -> dict[str, Instan
                 "Nitro instance type in `rucket:aws`, such as m7g.large or t3.medium."
             )
     return chosen
+
+
+def check_zones(site: Site, planned: Mapping[str, InstanceType], topology: Topology) -> None:
+    """Check that the zone of each host offers its instance type, unless a lookup fails.
+
+    A host that already has an instance of its type passes, even if the offer has ended.
+
+    Raises:
+        RunError: A zone does not offer the instance type.
+    """
+    region = site.region_override
+    for host, instance_type in planned.items():
+        name, zone = instance_type.name, zone_of(topology.host_named(host))
+        try:
+            zones = _zones_offering(name, region)
+            if zone in zones or _has_instance(host, name, zone, region):
+                continue
+        except Exception as error:  # noqa: BLE001 -- Pulumi raises a plain Exception
+            pulumi.log.warn(
+                f"cannot check the instance types of the zones in {site.aws_region}: {error}. Make "
+                "sure that the zone of each host offers its instance type."
+            )
+            return
+        raise pulumi.RunError(
+            f"host {host} cannot use the instance type {name}, because this account's zone {zone} "
+            f"does not offer it. Zones that offer it: {', '.join(zones) or 'none'}. Nothing was "
+            "changed. Choose another type in `rucket:aws.instance_types`. For a host that does not "
+            "exist yet, you can also choose another zone in its `location`."
+        )
+
+
+@functools.cache
+def _zones_offering(name: str, region: str | None) -> list[str]:
+    offerings = aws.ec2.get_instance_type_offerings(
+        region=region,
+        location_type="availability-zone",
+        filters=[{"name": "instance-type", "values": [name]}],
+    )
+    return sorted(offerings.locations or ())
+
+
+def _has_instance(host: str, type_name: str, zone: str, region: str | None) -> bool:
+    filters = {"tag:Name": host, "instance-type": type_name, "availability-zone": zone}
+    found = aws.ec2.get_instances(
+        region=region,
+        filters=[{"name": name, "values": [value]} for name, value in filters.items()],
+        instance_state_names=["pending", "running", "stopping", "stopped"],
+    )
+    return bool(found.ids)

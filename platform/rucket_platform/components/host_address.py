@@ -24,16 +24,23 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True, slots=True)
 class HostAddress:
-    """The addresses and SSH key of a host. See `topology.Host`."""
+    """The addresses and SSH key of a host. See `topology.Host`.
+
+    Attributes:
+        instance_id: A value that changes when the machine is replaced. `up` then waits for the new
+            machine to boot, even if its addresses and its key are the same.
+    """
 
     address: pulumi.Input[str]
     private_address: pulumi.Input[str] | None = None
     host_key: pulumi.Input[str] | None = None
     replication_address: pulumi.Input[str] | None = None
+    instance_id: pulumi.Input[str] | None = None
 
     def properties(self) -> dict[str, pulumi.Input[str]]:
-        """Return the fields that are set."""
-        values = {key: getattr(self, key) for key in HostAddress.__dataclass_fields__}
+        """Return the fields of `topology.Host` that are set."""
+        keys = (key for key in HostAddress.__dataclass_fields__ if key != "instance_id")
+        values = {key: getattr(self, key) for key in keys}
         return {key: value for key, value in values.items() if value is not None}
 
 

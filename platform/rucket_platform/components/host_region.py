@@ -67,6 +67,13 @@ class HostsArgs:
         """Return the provider properties of the host that runs `node`."""
         return properties_of(self.topology.host_of(node), self.addresses)
 
+    def instance_of(self, node: Node) -> dict[str, Any]:
+        """Return the provider property `instance_id` of the host that runs `node`, if it is set."""
+        address = self.addresses.get(self.topology.host_of(node).name)
+        if address is None or address.instance_id is None:
+            return {}
+        return {"instance_id": address.instance_id}
+
     def with_addresses(
         self, nodes: Iterable[Node], work: Callable[[Topology], _Result]
     ) -> _Result | pulumi.Output[_Result]:
@@ -151,6 +158,7 @@ class HostRegion(Region):
                 root_disk_paths=_root_disk_paths(node) or None,
                 owner=args.owner,
                 **self._certificate(node),
+                **hosts.instance_of(node),
             ),
             self._options_after_check(),
         )
@@ -181,6 +189,7 @@ def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
             **properties,
             "data_dir": _data_directory(node),
             **_disk_settings(region, node),
+            **hosts.instance_of(node),
             "ports": ports_of(node, hosts.topology),
             "reaches": hosts.with_addresses(all_nodes, partial(_peer_targets, node)),
         }

@@ -338,6 +338,7 @@ class HostNodeArgs:
     authority: pulumi.Input[str | None] | None = None
     root_disk_paths: list[str] | None = None
     owner: Mapping[str, Any] | None = None
+    instance_id: pulumi.Input[str] | None = None
 
 
 class HostNode(_Resource[HostNodeArgs]):

@@ -7,6 +7,8 @@ The argument is a JSON object with these fields:
 - `other_instances`: the instances that are not in the stack. Each has its `region` and its
   values for EC2's filters, such as `instance-type`.
 - `vcpu_quotas`: the quota by AWS region, or null if it may not be read. The default is ample.
+- `offerings`: the zones that offer an instance type, or null if they may not be read. By default,
+  all zones offer every type.
 - `unsafe_hosts`: the hosts whose nodes fail `ok-to-stop`.
 - `recorded`: the `type` and the `outputs` of the resources in the stack's state, by URN.
 - `preview`: whether the run is a preview.
@@ -51,6 +53,8 @@ class Cloud(Engine):
         self._hosts = [host["name"] for host in scenario["config"]["rucket:topology"]["hosts"]]
         self._instances = scenario.get("instances", {})
         self._quotas = scenario.get("vcpu_quotas", {})
+        self._offerings = scenario.get("offerings", {})
+        self._zones = {_zone(host) for host in scenario["config"]["rucket:topology"]["hosts"]}
         self._default_region = scenario["config"].get("aws:region")
         self._recorded = scenario.get("recorded", {})
         self._filter_values = _filter_values(scenario)
@@ -113,6 +117,12 @@ class Cloud(Engine):
                     "default_vcpus": _VCPUS.get(size, 2),
                     "hypervisor": "xen" if family in _XEN_FAMILIES else "nitro",
                 }
+            case "get_instance_type_offerings":
+                assert arguments["location_type"] == "availability-zone"
+                (instance_type,) = filters["instance-type"]
+                if (zones := self._offerings.get(instance_type, self._zones)) is None:
+                    raise PermissionError("UnauthorizedOperation")
+                return {"locations": [zone for zone in zones if zone.startswith(region or "")]}
             case "get_service_quota":
                 assert (arguments["service_code"], arguments["quota_code"]) == ("ec2", "L-1216C47A")
                 if (quota := self._quotas.get(region, 1000)) is None:
@@ -140,12 +150,17 @@ class Cloud(Engine):
         }
 
 
+def _zone(host):
+    return host.get("location", "").partition("zone=")[2].partition(",")[0]
+
+
 def _filter_values(scenario):
     """Return the values that EC2's filters compare, by instance ID."""
     hosts = {host["name"]: host for host in scenario["config"]["rucket:topology"]["hosts"]}
     instances = {
         name: {
             "region": re.search(r"zone=([a-z-]+\d+)", hosts[name]["location"])[1],
+            "availability-zone": _zone(hosts[name]),
             "instance-type": instance_type,
             "state": state,
             "tag:Name": name,

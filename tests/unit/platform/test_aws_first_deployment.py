@@ -26,6 +26,44 @@ def test_a_xen_instance_type_is_refused_before_anything_is_created():
     assert report["given"] == {}
 
 
+def test_a_type_that_one_zone_lacks_is_refused_before_anything_is_created():
+    offerings = {"m8g.large": ["eu-central-1c", "us-east-1a", "us-east-1d"]}
+
+    report = up({"instance_types": {"us-c": "m8g.large"}}, offerings=offerings)
+
+    assert "host us-c cannot use the instance type m8g.large" in report["error"]
+    assert "us-east-1c does not offer it. Zones that offer it: us-east-1a, us-e" in report["error"]
+    assert report["given"] == {}
+
+
+def test_no_instance_is_stopped_for_a_type_that_its_zone_lacks():
+    report = up({"instance_type": "m8g.large"}, instances=RUNNING, offerings={"m8g.large": []})
+
+    assert "Zones that offer it: none" in report["error"]
+    assert report["events"] == []
+
+
+def test_existing_instances_keep_a_type_that_is_no_longer_offered():
+    report = up(instances=RUNNING, offerings={"m7g.large": []})
+
+    assert (report["error"], report["warnings"]) == (None, [])
+
+
+def test_offerings_that_may_not_be_read_only_cause_a_warning_for_each_region():
+    report = up(offerings={"m7g.large": None})
+
+    assert ["UnauthorizedOperation" in warning for warning in report["warnings"]] == [True, True]
+    assert report["error"] is None
+
+
+def test_the_host_check_and_the_nodes_receive_the_ids_of_the_instances():
+    given = up()["given"]
+
+    for node in given["HostCheck hosts"]["nodes"]:
+        declared = given[f"HostNode {node['region']}-{node['node']}"]
+        assert node["instance_id"] == declared["instance_id"] == f"Instance-{node['host']['name']}"
+
+
 def test_the_default_vcpu_quota_of_any_region_is_reported_before_anything_is_created():
     report = up(vcpu_quotas={"us-east-1": 5})
 

@@ -45,8 +45,8 @@ class HostCheckKind:
     """Checks and prepares all hosts of a deployment before any node changes.
 
     Each element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It may
-    also have `root_disk_paths` and `sections`. The latter holds the settings that specify
-    additional directories.
+    also have `instance_id`, `root_disk_paths` and `sections`. The latter holds the settings that
+    specify additional directories.
     """
 
     token = "rucket:platform:HostCheck"
@@ -102,8 +102,10 @@ class HostCheckKind:
         """Do nothing, because removing a node cleans up the releases on its host."""
 
     def _ensure(self, inputs: Properties, state: Properties) -> Properties:
-        requirements, known = _requirements(inputs), _known_hosts(state)
-        new = [entry for entry in requirements if entry.host not in known]
+        requirements, before = _requirements(inputs), _instances(state)
+        # If no ID was recorded, this `up` may have replaced the machine, so it also waits.
+        booted = {host for host, _ in _instances(inputs).items() & before.items()}
+        new = [entry for entry in requirements if entry.host not in booted]
         wait_for_boot(new, inputs.get("boot_timeout_s") or 0)
         found = self._require_usable(inputs, state)
         offline = {entry.host for entry in requirements} - {entry.host for entry in found}
@@ -118,16 +120,21 @@ class HostCheckKind:
 
     def _require_usable(self, inputs: Properties, state: Properties) -> list[HostFacts]:
         requirements = _requirements(inputs)
-        found, unresponsive = gather_facts(requirements, may_be_off=_known_hosts(state))
+        found, unresponsive = gather_facts(requirements, may_be_off=_known_hosts(state, inputs))
         _raise_if_problems([*unresponsive, *find_problems(requirements, found, inputs["release"])])
         for warning in find_warnings(found):
             _logger.warning("%s", warning)
         return found
 
 
-def _known_hosts(state: Properties) -> set[Host]:
-    """The hosts that have passed this check before."""
-    return {host_of(node["host"]) for node in state.get("nodes", ())}
+def _instances(properties: Properties) -> dict[Host, str | None]:
+    return {host_of(node["host"]): node.get("instance_id") for node in properties.get("nodes", ())}
+
+
+def _known_hosts(state: Properties, inputs: Properties) -> set[Host]:
+    """The hosts that have passed this check before, and whose machines were not replaced."""
+    planned = _instances(inputs)
+    return {host for host, old in _instances(state).items() if old in (None, planned.get(host))}
 
 
 def _without_hosts(
@@ -145,7 +152,9 @@ def _without_hosts(
 
 def _with_known_hosts(inputs: Properties) -> Properties:
     """Filter the inputs to keep only the nodes whose hosts already exist."""
-    known = [node for node in inputs["nodes"] if not is_unknown(node["host"])]
+    known = [
+        node for node in inputs["nodes"] if not is_unknown([node["host"], node.get("instance_id")])
+    ]
     return {**inputs, "nodes": [{**node, "reaches": []} for node in known]}
 
 

@@ -60,6 +60,7 @@ class HostNodeKind:
         "sections": False,
         "owner": False,
         "root_disk_paths": False,
+        "instance_id": False,
         **dict.fromkeys(CERTIFICATE, False),
     }
     desired: Mapping[str, str] = _DESIRED
@@ -76,7 +77,8 @@ class HostNodeKind:
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""
-        in_place = changed((*_RESTARTING, *_IN_PLACE, *CERTIFICATE, *_DESIRED), state, inputs)
+        keys = (*_RESTARTING, *_IN_PLACE, *CERTIFICATE, *_DESIRED, "instance_id")
+        in_place = changed(keys, state, inputs)
         replacing = changed(_REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
@@ -101,7 +103,8 @@ class HostNodeKind:
             problem = f"{error}. {replacement_advice(plan.host)}"
             is_pending = bool(changed((*_RESTARTING, *CERTIFICATE), state, inputs))
             is_moved = state["hosts"][plan.node.name] != inputs["hosts"][plan.node.name]
-            if is_moved or (is_pending and not peers.ready(list(plan.hosts))):
+            is_replaced = state.get("instance_id") not in (None, inputs.get("instance_id"))
+            if is_moved or is_replaced or (is_pending and not peers.ready(list(plan.hosts))):
                 raise ResourceRefused(problem) from error
             _logger.warning("Node %s was skipped: %s", plan.node.name, problem)
             return {**state, "data": inputs["data"], "status": NodeStatus.UNREACHABLE.value}

@@ -2,6 +2,7 @@
 
 import hashlib
 import itertools
+from collections import Counter
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -9,9 +10,10 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import pytest
 
 from rucket_platform.s3model.transport import Reply
-from rucket_platform.watch.canary import Canary
+from rucket_platform.watch.canary import INTERVAL_S, Canary
 from rucket_platform.watch.config import Config, Region
 from rucket_platform.watch.region_probe import ROUNDS_PER_PASS
+from tests.support.paths import REPOSITORY
 from tests.support.stub_server import StubHandler, StubServer
 
 _FULL_READ_ROUNDS = 60
@@ -36,6 +38,7 @@ class Bucket:
         self.has_version_ids = True
         self.responses = {}  # By query parameter.
         self.downloaded = 0
+        self.requests = Counter()
         self._numbers = itertools.count(1)
 
     def send(self, request):
@@ -46,6 +49,7 @@ class Bucket:
         else:
             scripted = [self.responses[name] for name in query if name in self.responses]
             reply = scripted[0] if scripted else self._bucket(request, query)
+        self.requests["LIST" if "prefix" in query else request.method] += 1
         self.downloaded += len(reply.body) + _HEADER_BYTES
         return reply
 
@@ -275,6 +279,21 @@ def test_a_round_downloads_less_than_60_kb_on_average(start, bucket):
     start(2 * _FULL_READ_ROUNDS - 10)
 
     assert bucket.downloaded < (2 * _FULL_READ_ROUNDS - 10) * 60_000
+
+
+def test_the_guide_states_the_monthly_downloads_and_requests(start, bucket):
+    guide = (REPOSITORY / "docs/guides/canary.md").read_text()
+    row = guide.partition("\n| Region |")[2].partition(" |\n")[0]
+    gigabytes, _, *stated = map(float, row.replace(",", "").replace("GB", "").split("|"))
+    canary = start(10)
+    bucket.downloaded, bucket.requests = 0, Counter()
+
+    _run(canary, _FULL_READ_ROUNDS)
+
+    scale, sent = 30 * 86_400 / INTERVAL_S / _FULL_READ_ROUNDS, bucket.requests
+    counts = (sent["PUT"] + sent["LIST"], sent["GET"], sent["DELETE"])
+    assert stated == pytest.approx([count * scale for count in counts], rel=0.05)
+    assert gigabytes == pytest.approx(bucket.downloaded * scale / 1e9, rel=0.15)
 
 
 @pytest.mark.parametrize("kind", ["overwritten", "truncated", "extended", "first byte"])

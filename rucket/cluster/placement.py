@@ -299,13 +299,24 @@ class ClusterMap:
             if (per_node is None or profile > per_node)
             and self.can_place(profile, self.slot_count_for(profile))
         ]
-        if self.policy.is_per_disk and any(kept := self.policy.kept_tolerance):
-            if self.tolerance(per_node).covers(kept):
-                # More parity alone would rewrite every blob, and would only cost space.
-                data_count = per_node.data_count if per_node else 1
-                per_disk = [each for each in per_disk if each.data_count > data_count]
-            per_disk = [each for each in per_disk if self.tolerance(each).covers(kept)]
+        if self.policy.is_per_disk and any(self.policy.kept_tolerance):
+            per_disk = self._keeping_tolerance(per_disk, per_node)
         return per_disk * self.policy.is_per_disk + ([per_node] if per_node else [])
+
+    def _keeping_tolerance(
+        self, per_disk: list[Profile], per_node: Profile | None
+    ) -> list[Profile]:
+        """Returns the profiles of `per_disk` that keep the recorded tolerance."""
+        kept = self.policy.kept_tolerance
+        tolerances = {each: self.tolerance(each) for each in (*per_disk, per_node)}
+        if not any(each.covers(kept) for each in tolerances.values()):
+            kept = kept[0], 0  # The operator has removed hardware.
+        allowed = [each for each in per_disk if tolerances[each].covers(kept)]
+        if allowed[:1] != per_disk[:1] and tolerances[per_node].covers(kept):
+            # More parity alone would rewrite every blob, and would only cost space.
+            data_count = per_node.data_count if per_node else 1
+            allowed = [each for each in allowed if each.data_count > data_count]
+        return allowed
 
     def slot_count_for(self, profile: Profile) -> int:
         """Returns the maximum number of fragments that one node may get of a new blob."""

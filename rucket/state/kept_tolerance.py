@@ -1,6 +1,6 @@
 """The failures that a cluster survived before a disk was added, and that it must keep surviving.
 
-The note is written from cluster version 9, and only if a disk would have lowered the tolerance.
+The note is written from cluster version 9, whenever a node gets another disk.
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
 """Keeps an added disk from lowering the number of nodes or disks that may fail.
 
 More disks allow a wider erasure coding profile, which may put several fragments on one node. Before
-a node reports such a disk, it records the current tolerance. `ClusterMap` then offers only the
+a node reports an added disk, it records the current tolerance. `ClusterMap` then offers only the
 profiles that keep this tolerance, both to new writes and to re-encoding.
+
+A disk that is harmless by itself needs the record too, because other nodes may be reporting their
+disks at the same time.
 """
 
 from __future__ import annotations
@@ -81,9 +84,10 @@ class ToleranceKeeper:
             lambda: [_tolerance(ClusterMap(each, policy), preferred) for each in (nodes, grown)]
         )
         required = self._required(before)
-        if after.covers(required):
+        if Tolerance(1, 0).covers(required):  # Every layout survives the loss of one node.
             return report
-        self._warn(before, after)
+        if not after.covers(required):
+            self._warn(before, after)
         if version < GUARANTEES_VERSION:  # Nodes of earlier releases would ignore the record.
             return _without_new_disks(report, recorded)
         command = keep_tolerance(new_commit_id(context), placement.choice, required)

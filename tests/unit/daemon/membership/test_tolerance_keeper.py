@@ -12,6 +12,7 @@ from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import ClusterMap, placement_nodes
 from rucket.config.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes
+from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
 from rucket.model.records import PlacementChoice
 from rucket.ports.index import Table
 from rucket.ports.replicas import DiskCounts
@@ -19,6 +20,7 @@ from rucket.service.admin.capacity import read_cluster_map
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
+from rucket.state.kept_tolerance import keep_tolerance
 from tests.unit.fakes import Node
 
 PREFERRED = Profile(8, 4)
@@ -124,6 +126,42 @@ async def test_a_forming_cluster_uses_all_of_its_disks(has_blobs):
     layouts = [await cluster.run(number, count) for number, count in enumerate([1, 1, 2])]
 
     assert layouts[-1] == ("2+2", (1, 2))
+
+
+@pytest.mark.parametrize("version", [8, 9])
+async def test_disks_that_are_added_at_the_same_time_do_not_lower_the_tolerance(version):
+    cluster = await Cluster(copies=4).form([1] * 3)
+    cluster.node.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+    _, before = cluster.layout()
+
+    reports = []
+    for row in cluster.map().nodes[:2]:  # Each of these disks alone is harmless.
+        settings = ClusterSettings.model_construct(node_id=row.name, copies=4)
+        keeper = ToleranceKeeper(cluster.context, cluster.node.index, settings)
+        report = ChangeClusterNode(new_commit_id(cluster.context), row.name, disk_count=2)
+        reports.append(await keeper.check(report, row))
+    for report in filter(None, reports):
+        await cluster.context.commits.commit(report)
+
+    assert cluster.layout()[1].covers(before)
+
+
+async def test_a_harmless_disk_leads_to_the_layout_of_a_new_cluster():
+    cluster = await Cluster().form([1] * 10)
+
+    layouts = [await cluster.run(number, 2) for number in range(2)]
+
+    assert layouts[-1] == (await Cluster().form([2, 2] + [1] * 8)).layout()
+
+
+async def test_a_cluster_that_gives_up_disks_does_not_fall_back_to_replicas():
+    cluster = await Cluster().form([4] * 3)
+    choice = PlacementChoice("replicated", 3, is_per_disk=True)
+    await cluster.context.commits.commit(keep_tolerance(b"k" * 16, choice, (1, 4)))
+
+    layouts = [await cluster.run(number, 2) for number in range(3)]
+
+    assert layouts[-1] == ("4+2", (1, 2))
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -17,6 +17,7 @@ from rucket.datadir.machine_records import DiskRecord, KnownDisk, Store
 from rucket.model.errors import DataDirectoryError
 from tests.simulation.machine.hardware import Disk, Hardware, PowerCut
 from tests.simulation.machine.nodes import Nodes, Process
+from tests.simulation.machine.reads import Reads
 
 _STEP_COUNT = 300
 _HEALING_STEP_COUNT = 400
@@ -38,6 +39,7 @@ class Run:
         self.disks = [Disk(f"disk{n}", DiskRecord(n, store), has_share=True) for n in range(count)]
         self.hardware.bays.update(zip(paths, self.disks, strict=True))
         self.nodes = Nodes(self.random, self.hardware, store.layout, self.disks)
+        self.reads = Reads(seed, self.nodes, self.counts)
         self.supervisor, self._grow_to = None, 0
         self._inserted_s, self._ignored_counts, self._advised = {}, Counter(), set()
 
@@ -70,6 +72,8 @@ class Run:
                     supervisor._watch(node)
                 processes = {it.name: it.process for it in supervisor._nodes if it.process}
                 self.nodes.step(processes, supervisor._board)
+                has_majority = self.nodes.majority_s == self.hardware.now_s
+                self.reads.step(processes, supervisor._board, has_majority=has_majority)
                 self._check_sources(processes)
                 self._check_advice()
         except (PowerCut, DataDirectoryError):
@@ -176,6 +180,7 @@ def run_seed(seed, listener=None, counts=None):
 
     with pytest.MonkeyPatch.context() as patch:
         run.hardware.install(patch)
+        run.reads.install(patch)
         patch.setattr(Node, "start", start_node)
         try:
             _play(run)

@@ -6,6 +6,7 @@ import pytest
 
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.rebuilding import Rebuilding
+from rucket.daemon.machine_board import AppliedPositions
 from tests.simulation.machine.run import MachineFailedError, run_seed
 
 _SEEDS = range(25)
@@ -13,6 +14,7 @@ _SEEDS = range(25)
 _PLANTED_BUGS = {
     "it is not read": (Rebuilding, "sources", property(lambda _: {})),
     "is still needed": (DiskSet, "is_complete", property(lambda disks: disks.has_all_disks)),
+    "serves outdated reads": (AppliedPositions, "required_of", lambda *_: 1),
     "without a majority": (
         Rebuilding,
         "_adopt",
@@ -28,7 +30,7 @@ def test_no_disk_is_written_off_early():
         run_seed(seed, counts=counts)
 
     situations = {"added", "replaced", "read from an old disk", "erasure advised", "healed"}
-    assert set(counts) == situations
+    assert set(counts) == {*situations, "read without a majority"}
 
 
 @pytest.mark.parametrize("finding", _PLANTED_BUGS)

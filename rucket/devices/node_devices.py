@@ -641,7 +641,9 @@ def open_node_devices(
         number: FileQuarantine(by_number[number].packed.disk, by_number[number], path)
         for number, path in directories.items()
     }
-    quarantine = NodeQuarantine(node_blobs.holder_of, quarantines, node_blobs.own)
+    quarantine = NodeQuarantine(
+        node_blobs.holder_of, quarantines, node_blobs.own, node_blobs.unresponsive_devices
+    )
     draining = tuple(
         known for known in registry if known.use in (DeviceUse.DRAINING, DeviceUse.DRAINED)
     )

@@ -33,7 +33,7 @@ from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.small_documents import list_directory_or_empty, rewrite_file
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
     from contextlib import AbstractContextManager
 
     from rucket.ports.blobs import BlobSource
@@ -226,6 +226,7 @@ class NodeQuarantine:
     Args:
         quarantines: The quarantines, keyed by device number.
         own: See `ReplicaStore.own`.
+        unresponsive_devices: Returns the devices on which a call would block the repair job.
     """
 
     def __init__(
@@ -235,7 +236,9 @@ class NodeQuarantine:
         own: Callable[
             [Sequence[BlobId]], AbstractContextManager[Sequence[BlobId]]
         ] = contextlib.nullcontext,
+        unresponsive_devices: Callable[[], Collection[int]] = tuple,
     ) -> None:
+        self._unresponsive_devices = unresponsive_devices
         self._own = own
         self._device_of = device_of
         self._quarantines = quarantines
@@ -279,7 +282,7 @@ class NodeQuarantine:
         A replacement may have been stored on another device or in another form. The damaged copy
         would then hide the replacement from reads.
         """
-        quarantines = self._quarantines.values()
+        quarantines = self._responsive()
         with self._own([blob_id]) as owned:
             if owned and any(each.has_intact_copy(blob_id) for each in quarantines):
                 for quarantine in quarantines:
@@ -297,7 +300,7 @@ class NodeQuarantine:
 
     def _reinstate_file(self, file_id: BlobId) -> bool:
         candidates = []
-        for quarantine in self._quarantines.values():
+        for quarantine in self._responsive():
             with contextlib.suppress(DeviceError):  # Skip lost devices.
                 if quarantine.has_file(file_id):
                     return False
@@ -307,6 +310,10 @@ class NodeQuarantine:
                 if quarantine.reinstate(file_id):
                     return True
         return False
+
+    def _responsive(self) -> list[FileQuarantine]:
+        hanging = self._unresponsive_devices()
+        return [each for number, each in self._quarantines.items() if number not in hanging]
 
     def _quarantine_of(self, blob_id: BlobId) -> FileQuarantine:
         quarantine = self._quarantines.get(self._device_of(blob_id))

@@ -82,3 +82,19 @@ def test_an_unreadable_quarantined_file_raises_the_alert(tmp_path, quarantined, 
     for path in quarantined.values():
         path.unlink()
     assert drain(tmp_path, list(quarantined)) == ([True], 0, 0)
+
+
+def test_repair_uses_the_quarantine_without_touching_a_hanging_disk(
+    tmp_path, quarantined, monkeypatch
+):
+    blob_id, _ = quarantined
+    _, devices = start(tmp_path, is_draining=False)
+    with closing(devices):
+        (hanging,) = (key for key, path in devices.paths.items() if path.endswith("new"))
+        monkeypatch.setattr(devices.blobs._table, "is_unresponsive", hanging.__eq__)
+        for method in ("has_file", "has_intact_copy", "reinstate", "retire_damaged"):
+            quarantine = devices.quarantine.on_device(hanging)
+            monkeypatch.setattr(quarantine, method, lambda _: pytest.fail("It hangs."))
+
+        assert devices.quarantine.reinstate(blob_id) == [blob_id]
+        devices.quarantine.retire_replaced(blob_id)

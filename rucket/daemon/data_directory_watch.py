@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import LOCK_NAME
+from rucket.disk.os_disk import check_pins
 from rucket.model.errors import DataDirectoryError, DeviceError, StorageFullError
 from rucket.ports.tasks import next_poll
 
@@ -63,6 +64,7 @@ async def watch_data_directory(
 def _open_lock_file(directory: DataDirectory) -> None:
     """Opens a file that exists while the server runs. This fails after a file system shutdown."""
     path = f"{directory.root}/{LOCK_NAME}"
+    check_pins(path)
     try:
         with closing(directory.disk.open(path)) as file:
             file.size_bytes()

@@ -7,7 +7,7 @@ import posixpath
 import signal
 import sys
 import time
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from rucket.config.declarations import read_declarations
@@ -28,7 +28,7 @@ from rucket.datadir.ownership import mark_takeover
 from rucket.datadir.remembered_mounts import remember_mounts
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.copy_on_write import disable_copy_on_write
-from rucket.disk.os_disk import OsDisk
+from rucket.disk.os_disk import OsDisk, pin_directory
 from rucket.model.errors import OperatingError
 from rucket.observe.log import configure_logging, get_logger
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
@@ -64,7 +64,9 @@ def run_server(
     if is_first_start:  # check first, so that a refused start creates no directory
         settings = _check_data_and_addresses(settings)
     lock_descriptor = prepare_data_directory(settings.storage.data_dir)
-    try:
+    with ExitStack() as stack:
+        stack.callback(os.close, lock_descriptor)
+        stack.enter_context(pin_directory(settings.storage.data_dir / LOCK_NAME, lock_descriptor))
         Reserve(OsDisk(), str(settings.storage.data_dir)).release_for_start()
         # Check again under the lock, because another process may have changed the directory.
         settings = _check_data_and_addresses(settings)
@@ -100,8 +102,6 @@ def run_server(
             except OperatingError:
                 if supervisor.was_signalled or not _repair_metadata(settings):
                     raise
-    finally:
-        os.close(lock_descriptor)
 
 
 def _prepare_index_directory(index_path: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import (
     CorruptionError,
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.store.blobs.device_flags import DeviceFlags
     from rucket.store.blobs.device_records import KnownDevice
+
+_REPLACEMENT_COUNT_MAX: Final = 1000
 
 
 class IdentityCheck:
@@ -49,7 +51,7 @@ class IdentityCheck:
         except (FileNotFoundError, DeviceError, CorruptionError, UnknownFormatError):
             return
         # A replacement gets its identity before the registry is updated.
-        if any(
+        if self._is_successor(found) and any(
             found in (each.device_id, each.replaced().device_id)
             for each in read_registry(directory.disk, directory.devices)
             if each.number == device.number
@@ -62,3 +64,15 @@ class IdentityCheck:
             f"device {device.number} ({device.path}) is lost, because {reason}. Mount the "
             "device's own disk or an empty disk"
         )
+
+    def _is_successor(self, device_id: str) -> bool:
+        """Returns whether an ID belongs to this device's disk or to a replacement of that disk.
+
+        The registry cannot show this, because it may have been swapped together with the device.
+        """
+        device = self._device
+        for _ in range(_REPLACEMENT_COUNT_MAX):
+            if device.device_id == device_id:
+                return True
+            device = device.replaced()
+        return False

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import errno
 import os
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,7 +22,7 @@ from rucket.model.errors import DeviceError
 from rucket.ports.disk import Disk
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from rucket.model.layout import Layout
 
@@ -35,6 +35,7 @@ _NO_TMPFILE = frozenset({errno.EOPNOTSUPP, errno.EISDIR, errno.EINVAL, errno.ENO
 
 _markers: list[Path] = []
 _marked_directories: dict[str, Path] = {}
+_pins: dict[str, tuple[str, os.stat_result]] = {}
 
 
 def require_marker(marker: Path) -> None:
@@ -54,6 +55,39 @@ def _check_marker(directory: str) -> None:
         raise DeviceError(f"cannot write to {directory} without {marker}. Is the disk mounted?")
 
 
+@contextmanager
+def pin_directory(lock_path: Path, descriptor: int) -> Iterator[None]:
+    """Refuses changes in the directory of a lock file while another directory has taken its place.
+
+    The open descriptor keeps the file's device and inode numbers from being reused. The rule
+    applies to this process and to the processes that it forks afterwards.
+    """
+    prefix = os.path.join(lock_path.parent, "")
+    _pins[prefix] = str(lock_path), os.fstat(descriptor)
+    try:
+        yield
+    finally:
+        _pins.pop(prefix, None)
+
+
+def check_pins(path: str) -> None:
+    """Raises `DeviceError` if a path now leads into another directory than the pinned one.
+
+    A missing lock file is no proof of another directory, and is handled elsewhere.
+    """
+    for prefix, (lock_path, expected) in _pins.items():
+        if f"{path}/".startswith(prefix):
+            try:
+                found = os.stat(lock_path)
+            except OSError:
+                continue
+            if not os.path.samestat(found, expected):
+                raise DeviceError(
+                    f"another directory has taken the place of {prefix} since the server started. "
+                    "Mount the server's own disk there, and restart the server"
+                )
+
+
 class OsDisk(Disk):
     """Access to the local file system. Creates files with mode 0600 and directories with 0700."""
 
@@ -64,6 +98,7 @@ class OsDisk(Disk):
     @override
     def create(self, path: str) -> OsFile:
         _check_marker(path.rpartition("/")[0])
+        check_pins(path)
         with device_errors(path):
             flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
             return self._file(os.open(path, flags, _FILE_MODE), path)
@@ -72,6 +107,7 @@ class OsDisk(Disk):
     def create_unnamed(self, directory: str) -> OsFile:
         """Creates a file with O_TMPFILE, or a hidden temporary file if that is unsupported."""
         _check_marker(directory)
+        check_pins(directory)
         with device_errors(directory):
             try:
                 descriptor = os.open(directory, os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC, _FILE_MODE)
@@ -92,6 +128,8 @@ class OsDisk(Disk):
 
     @override
     def open(self, path: str, *, writable: bool = False) -> OsFile:
+        if writable:
+            check_pins(path)
         with device_errors(path):
             flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC
             return self._file(os.open(path, flags), path)
@@ -101,6 +139,7 @@ class OsDisk(Disk):
 
     @override
     def make_directory(self, path: str) -> None:
+        check_pins(path)
         directory = Path(path)
         for marker in _markers:
             if directory.is_relative_to(marker.parent) and not os.path.lexists(marker):
@@ -120,6 +159,7 @@ class OsDisk(Disk):
 
     @override
     def make_directories(self, parent: str, names: Sequence[str]) -> None:
+        check_pins(parent)
         with device_errors(parent):
             for name in names:
                 Path(parent, name).mkdir(_DIRECTORY_MODE, exist_ok=True)
@@ -127,16 +167,19 @@ class OsDisk(Disk):
 
     @override
     def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
+        check_pins(path)  # A listing removes abandoned temporary files.
         with device_errors(path):
             return sorted(list_and_clean(path, layout))
 
     @override
     def rename(self, source: str, target: str) -> None:
+        check_pins(target)
         with device_errors(source):
             os.rename(source, target)
 
     @override
     def remove(self, path: str) -> None:
+        check_pins(path)
         with device_errors(path):
             os.unlink(path)
 

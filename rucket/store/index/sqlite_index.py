@@ -492,6 +492,8 @@ class SqliteIndex(Index):
             reader.execute("COMMIT")
 
     def _open_temporary_connection(self) -> apsw.Connection:
+        with suppress(FileNotFoundError):  # Unlike SQLite, `Disk` refuses a swapped directory.
+            self._disk.open(f"{self._path}-wal", writable=True).close()
         connection = apsw.Connection(self._path)
         connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
         # A connection does not open the WAL until its first read, so it would checkpoint nothing.

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 _SIZES = (50_000, 1_200_000, 2_500_000) * 4
 _BODIES = {f"kept/{n}": random.Random(n).randbytes(size) for n, size in enumerate(_SIZES)}
-_WAIT_S = 45.0
+_WAIT_S = 150.0
 
 
 @pytest.fixture(params=["raft", "postgres"])

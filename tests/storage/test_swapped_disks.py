@@ -21,8 +21,12 @@ _BODY = bytes(1_500_000)
 def _contents(directory):
     """Omits the sockets, metrics and SQLite files that every process creates when it starts."""
     files = (each for each in directory.rglob("*") if each.is_file())
-    kept = (it for it in files if "run" not in it.parts and not it.name.endswith(("-wal", "-shm")))
-    return {(str(each), each.stat().st_mtime_ns) for each in kept}
+    return {
+        (str(each), each.stat().st_mtime_ns)
+        for each in files
+        if "run" not in each.relative_to(directory).parts
+        and not each.name.endswith(("-wal", "-shm"))
+    }
 
 
 def _write_to(server, count):

@@ -61,7 +61,7 @@ class WalSettings(Section):
             objects. The limit is lower on a small or almost full disk.
         trim_without_checkpoint: whether a single server removes old log records if its disk has no
             space for a checkpoint or for further deletes. Deletes can then continue, but the index
-            is the only copy of the metadata until a checkpoint fits again.
+            is the only copy of the metadata until a checkpoint fits again. Otherwise, deletes fail.
     """
 
     segment_size_bytes: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024, le=1024**3)
@@ -70,7 +70,7 @@ class WalSettings(Section):
     checkpoint_log_bytes: int = Field(default=256 * 1024 * 1024, ge=1024 * 1024, le=1 << 40)
     checkpoint_max_bytes_per_s: int = Field(default=64 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
     stream_backlog_bytes_max: int = Field(default=4 * 1024**3, ge=1024 * 1024, le=1 << 50)
-    trim_without_checkpoint: bool = False
+    trim_without_checkpoint: bool = True
 
 
 class SyncSettings(Section):

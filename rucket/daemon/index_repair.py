@@ -30,6 +30,7 @@ from rucket.ports.tasks import next_poll
 from rucket.recovery.rebuild_index import RebuildOptions, rebuild_locked_index
 from rucket.recovery.verify import no_progress
 from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.checkpoints.held_space import placeholder_bytes
 from rucket.store.rebuilding import is_replayable_from
 from rucket.store.small_documents import DocumentFormat
 from rucket.store.space_budget import Purpose, SpaceBudget
@@ -167,7 +168,8 @@ class IndexRepair:
     def _local_blocker(self) -> str:
         size_bytes = Path(self._directory.index).stat().st_size
         budget = SpaceBudget.measure(self._disk, posixpath.dirname(self._directory.index))
-        if not budget.allows(Purpose.RECOVERY, size_bytes):
+        held_bytes = placeholder_bytes(self._disk, self._directory.checkpoints)
+        if not budget.allows(Purpose.RECOVERY, size_bytes - held_bytes):
             return f"the rebuild needs {size_bytes} bytes of free space in {self._directory.root}"
         if self._can_restore_from_peers() or can_build_index(self._directory, self._disk):
             return ""

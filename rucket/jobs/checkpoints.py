@@ -26,6 +26,8 @@ from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.model.jobs.checkpoint_plan import CheckpointPlan
     from rucket.observe.metrics.job_metrics import CheckpointMetrics
     from rucket.ports.clock import Clock
@@ -102,6 +104,7 @@ class CheckpointJob:
         index: A dedicated index reader.
         commits: Used to sync the WAL before each checkpoint, so that the previous checkpoint
             contains nothing that a power failure could remove from the WAL.
+        hold_space: Allocates the space for the next checkpoint. This call blocks.
     """
 
     log_bytes_min: int
@@ -113,6 +116,7 @@ class CheckpointJob:
     clock: Clock
     observer: CheckpointMetrics
     _state: _State = field(default_factory=_State)
+    hold_space: Callable[[], None] | None = None
 
     def job(self, interval_s: float = _CHECK_INTERVAL_S) -> Job:
         """Returns the checkpoint job."""
@@ -147,11 +151,12 @@ class CheckpointJob:
                 await self.commits.sync()
             if plan.drops_fallback:
                 await run_blocking(self.keeper.remove_fallback)
-            if not plan.is_due:
-                return 0
-            if plan.log_start is not None:
-                await run_blocking(self.keeper.remove_unusable, plan.log_start)
-            await run_blocking(self._take)
+            if plan.is_due:
+                if plan.log_start is not None:
+                    await run_blocking(self.keeper.remove_unusable, plan.log_start)
+                await run_blocking(self._take)
+            if self.hold_space is not None:
+                await run_blocking(self.hold_space)
         except StorageFullError as error:
             # Deletes may free the space at any moment, so the job keeps its normal interval.
             self.observer.failed()
@@ -160,7 +165,7 @@ class CheckpointJob:
         except OperatingError:
             self.observer.failed()
             raise
-        return 1
+        return int(plan.is_due)
 
     def _plan(self) -> CheckpointPlan:
         with self.index.snapshot() as snapshot:

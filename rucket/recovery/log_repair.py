@@ -27,6 +27,7 @@ from rucket.model.errors import CorruptionError, DataDirectoryError, UnknownForm
 from rucket.recovery.lost_records import filler_batches
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.checkpoints.held_space import release_placeholders
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import check_log
@@ -123,6 +124,7 @@ class LogRepairer:
         replaced = posixpath.join(self._data_dir, repair.replaced)
         if not self._is_interrupted():
             self._disk.make_directory(log)  # the whole directory may be missing
+            release_placeholders(self._disk, self._directory.checkpoints)
             self._write(repair.salvage)
             self._disk.make_directory(posixpath.dirname(replaced))
             self._disk.rename(log, replaced)

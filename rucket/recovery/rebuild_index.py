@@ -28,6 +28,7 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.rows import applied_position, put_applied_position
 from rucket.store.checkpoints.files import describe_checkpoint, list_checkpoints, verify_checkpoint
+from rucket.store.checkpoints.held_space import release_placeholders
 from rucket.store.checkpoints.retention import remove_checkpoints_after
 from rucket.store.index.replacement import (
     discard_staged_index,
@@ -107,6 +108,7 @@ def rebuild_locked_index(
     if not choice.accept_loss:
         _refuse_loss(disk, directory, position, old_position)
     start = 0 if checkpoint is None else checkpoint.position
+    release_placeholders(disk, directory.checkpoints)
     newest, hlc = _newest_used_position(disk, directory, old) if choice.accept_loss else (0, 0)
     log_last = -1 if log is None else log.last_sequence_number
     try:

@@ -4,7 +4,8 @@ A delete needs some space, for a WAL record and index pages, before it frees any
 store data are therefore refused early, as `rucket.store.space_budget` describes.
 
 The reserve file protects against another program filling the disk. While the file is absent, only
-deletes are accepted. The file is recreated as soon as the free space reaches twice its size.
+deletes are accepted. The file is recreated as soon as the free space reaches twice its size, and a
+checkpoint fits beside the file.
 Commands that revoke access are treated like deletes (`rucket.state.space_use`).
 
 Compaction never releases the file, because the other program may still be writing and would take
@@ -92,7 +93,10 @@ class Reserve:
         budget = self._measure()
         size_bytes = budget.reserve_bytes
         if not self._file_exists():
-            if not budget.allows(Purpose.RECOVERY, 2 * size_bytes):
+            if not (
+                budget.allows(Purpose.RECOVERY, 2 * size_bytes)
+                and budget.allows(Purpose.FREEING, budget.held_bytes + size_bytes)
+            ):
                 return False
             self._create_file(size_bytes)
             self._is_allocated = True

@@ -52,10 +52,14 @@ class SpaceReclaimer:
     async def is_flush_due(self, applied: int) -> bool:
         """Returns whether to flush now, which trims the log. Call this at short intervals."""
         self._poll_count += 1
-        if not self._is_short and self._poll_count % _POLLS_PER_CHECK != 1:
+        is_skipped = not self._is_short and self._poll_count % _POLLS_PER_CHECK != 1
+        if is_skipped and applied == self._applied:
             return self._is_shrinking
         try:
+            # The held space must follow a growing index, or writes would use that space.
             unreleased_bytes = self._index.count_pages()
+            if is_skipped:
+                return self._is_shrinking
             budget, positions = await self._tasks.run_blocking(self._measure)
         except (OperatingError, FileNotFoundError):
             return False  # The next write or flush will hit the error and report it.

@@ -3,18 +3,24 @@
 import io
 import json
 import os
+import random
 import shutil
 import subprocess
 import tarfile
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from itertools import count
 
 import pytest
 from botocore.exceptions import ClientError
 
+from rucket.daemon.wiring.checkpoints import metadata_space
+from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
+from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.checkpoints.held_space import release_placeholders
+from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket_platform.faults.disks import fill as fill_disk
 from rucket_platform.faults.disks import small_disk
 from tests.crash.workload import connect
@@ -40,18 +46,22 @@ def is_stored(client, key, body, **arguments):
     return True
 
 
+def store_archive(client, size_bytes, total_bytes=2 * MIB):
+    """Returns whether the server has accepted an archive of objects."""
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for _ in range(max(1, total_bytes // size_bytes)):
+            member = tarfile.TarInfo(f"key-{next(_numbers)}")
+            member.size = size_bytes
+            tar.addfile(member, io.BytesIO(os.urandom(size_bytes)))
+    extract = {"snowball-auto-extract": "true"}
+    return is_stored(client, "objects.tar", archive.getvalue(), Metadata=extract)
+
+
 def fill(client, size_bytes):
     """Writes archives of objects until the server refuses one."""
-    while True:
-        archive = io.BytesIO()
-        with tarfile.open(fileobj=archive, mode="w") as tar:
-            for _ in range(max(1, 2 * MIB // size_bytes)):
-                member = tarfile.TarInfo(f"key-{next(_numbers)}")
-                member.size = size_bytes
-                tar.addfile(member, io.BytesIO(os.urandom(size_bytes)))
-        extract = {"snowball-auto-extract": "true"}
-        if not is_stored(client, "objects.tar", archive.getvalue(), Metadata=extract):
-            return
+    while store_archive(client, size_bytes):
+        pass
 
 
 def versions(client):
@@ -81,6 +91,31 @@ def await_large_objects(client, size_mib):
         return not keys
 
     wait_until(are_all_stored, f"{size_mib} MiB of large objects", timeout_s=TIMEOUT_S)
+
+
+def release_held_space(server):
+    release_placeholders(OsDisk(), str(server.data_dir / "checkpoints"))
+
+
+def settled_budget(server):
+    """Returns the budget once the checkpoint job has nothing to do, and otherwise None."""
+    disk = OsDisk()
+    directory = DataDirectory(str(server.data_dir), disk)
+    with closing(SqliteIndexReader(directory.index)) as index:
+        space = metadata_space(disk, directory, lambda: index.disk_usage().rows_bytes)
+        plan = space.plan_checkpoint(index.read(applied_position)[0], 1 << 40)
+        usage = space.measure()
+    is_held = usage.budget.held_bytes <= max(MIB, usage.rows_bytes // 16)
+    return usage.budget if is_held and not (plan.is_due or plan.drops_fallback) else None
+
+
+def is_rebuildable(server, scratch):
+    """The rebuild uses a copy, because it needs space."""
+    copy = shutil.copytree(server.data_dir, scratch, ignore=lambda *_: ["run"])
+    shutil.rmtree(copy / "index")
+    ran = run_rucket("rebuild-index", "-d", str(copy))
+    shutil.rmtree(copy)
+    return ran.returncode == 0
 
 
 def server_on(stack, tmp_path, size_mib):
@@ -113,15 +148,13 @@ def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildabl
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 64)
         server.stop()
-        server.config["storage"]["wal"] = {
-            "segment_size_bytes": MIB,
-            "trim_without_checkpoint": True,
-        }
+        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
         server.start()
         client = connect(server.endpoint, ALICE)
         fill(client, 8000)
         server.stop()
+        release_held_space(server)  # An earlier release has allocated none.
         with (disk / "ballast").open("wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - MIB)
         server.timers = {}
@@ -199,7 +232,7 @@ def test_a_start_without_a_disk_leaves_space_for_clients_and_replication(tmp_pat
         )
 
 
-def test_a_full_server_gives_up_its_log_only_with_consent(tmp_path):
+def test_a_full_server_keeps_its_log_if_trimming_is_disabled(tmp_path):
     def change_policy():
         """Returns whether the change was accepted. It takes space in the log, and frees none."""
         sid = f"{next(_numbers):019000}"
@@ -210,25 +243,21 @@ def test_a_full_server_gives_up_its_log_only_with_consent(tmp_path):
             return True
         return False
 
-    def is_rebuildable():
-        """The rebuild uses a copy, because it needs space."""
-        copy = shutil.copytree(disk / "data", tmp_path / "copy", ignore=lambda *_: ["run"])
-        shutil.rmtree(copy / "index")
-        ran = run_rucket("rebuild-index", "-d", str(copy))
-        shutil.rmtree(copy)
-        return ran.returncode == 0
-
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 96)
         fill(client, 8000)
         objects = versions(client)
+        server.stop()
+        release_held_space(server)  # Another program takes the space during a restart.
         fill_disk(disk)
+        server.config["storage"]["wal"] = {"trim_without_checkpoint": False}
+        server.start()
         for _ in range(2000):
             if not change_policy() and "for further deletes" in server.log_tail(200):
                 break
         wait_until(lambda: "for further deletes" in server.log_tail(10_000), "the error")
         server.stop()
-        assert is_rebuildable()
+        assert is_rebuildable(server, tmp_path / "copy")
         assert "trim_without_checkpoint" in server.log_tail(10_000)
 
         server.config["storage"]["wal"] = {"trim_without_checkpoint": True}
@@ -239,6 +268,31 @@ def test_a_full_server_gives_up_its_log_only_with_consent(tmp_path):
                 partial(is_deleted, client, objects[start : start + 200]), timeout_s=TIMEOUT_S
             )
         await_write(client, 8000)
+
+
+def test_a_server_that_another_program_has_filled_is_emptied_and_keeps_its_log(tmp_path):
+    with ExitStack() as stack:
+        disk, server, client = server_on(stack, tmp_path, 64)
+        server.stop()
+        # A slow checkpoint then delays the deletes, instead of causing the log to be trimmed.
+        server.config["storage"]["wal"] = {"trim_without_checkpoint": False}
+        server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.2}
+        server.start()
+        while not wait_until(partial(settled_budget, server), "the space is held").is_tight:
+            assert store_archive(client, 1000, MIB // 2)
+        objects = versions(client)
+        random.Random(1).shuffle(objects)
+        fill_disk(disk)
+
+        for each in objects[:2000]:  # Each delete takes a block of the log, and frees less.
+            wait_until(partial(is_deleted, client, [each]), "deletes continue")
+        server.kill()
+
+        assert is_rebuildable(server, tmp_path / "copy")
+        server.start()
+        for start in range(2000, len(objects), 200):
+            wait_until(partial(is_deleted, client, objects[start : start + 200]))
+        assert not versions(client)
 
 
 def is_deleted(client, objects):

@@ -78,6 +78,7 @@ from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICA
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
 from rucket.store.checkpoints.files import list_checkpoints
+from rucket.store.checkpoints.held_space import release_placeholders_for_start
 from rucket.store.checkpoints.retention import BudgetedLogRetention
 from rucket.store.index import prefetching
 from rucket.store.index.caching_reader import CachingIndexReader
@@ -263,6 +264,7 @@ def build_node(
     directory = settings.storage.directory
     space = metadata_space(disk, directory, lambda: sqlite_index.rows_bytes)
     reserve = Reserve(disk, directory.root, space.budget)
+    release_placeholders_for_start(disk, directory.checkpoints)
     reserve.release_for_start()
     directory.prepare(clock, random, finalizes_upgrades=settings.storage.finalizes_upgrades)
     formats = FormatUpgrader(directory)

@@ -13,6 +13,7 @@ from rucket.model.errors import OperatingError
 from rucket.observe.metrics.job_metrics import CheckpointMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
+from rucket.store.checkpoints.held_space import adjust_placeholders
 from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -142,13 +143,17 @@ def build_checkpoints(
     disk, wal, directory = resources.disk, settings.storage.wal, resources.directory
     index, tasks = resources.open_index(), resources.create_tasks(1)
     pace = resources.pace_checkpoints(throttle)
+    space = metadata_space(disk, directory, resources.index_size_bytes)
+    # A cluster node that loses the space can rely on the indexes of the other nodes.
+    hold_space = None if settings.cluster.is_enabled else partial(adjust_placeholders, space, pace)
     return CheckpointJob(
         wal.checkpoint_log_bytes,
         CheckpointManager(disk, directory.checkpoints, index, pace),
         index,
-        metadata_space(disk, directory, resources.index_size_bytes),
+        space,
         commits,
         tasks,
         resources.host.clock,
         CheckpointMetrics(),
+        hold_space=hold_space,
     ).job()

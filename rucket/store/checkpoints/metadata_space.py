@@ -6,10 +6,9 @@ gives up its other files in this order:
 
 1. Checkpoints are written early, so that the log stays short.
 2. The fallback is removed. This is the older checkpoint and the log up to the newer checkpoint.
-3. If deletes are about to fail and no checkpoint fits, a cluster node trims its log without a
-   checkpoint, because other nodes have the index too. A single server needs the operator's consent.
-   This can only happen if the held space was taken by an earlier release, by another program or by
-   writes through other nodes.
+3. If deletes are about to fail and no checkpoint fits, the log is trimmed without a checkpoint,
+   unless the operator has forbidden that. Other nodes have the index too, and a single server
+   avoids this step by allocating the held space (`rucket.store.checkpoints.held_space`).
 """
 
 from __future__ import annotations
@@ -49,6 +48,11 @@ class MetadataUsage:
     rows_bytes: int
     checkpoints: Sequence[CheckpointFile]
     replaceable_bytes: int
+
+    @property
+    def checkpoint_bytes(self) -> int:
+        """The space that the next checkpoint should have."""
+        return _checkpoint_bytes(self.rows_bytes)
 
     @property
     def missing_bytes(self) -> int:
@@ -151,6 +155,8 @@ class MetadataSpace:
         gain_bytes = log_bytes_after(self.disk, self.log, position) + shrunk_bytes
         interval_bytes = max(min(log_bytes_min, budget.working_bytes), usage.rows_bytes)
         urgent_bytes = max(budget.available_bytes(Purpose.DATA), usage.rows_bytes // 32, 1)
+        if budget.is_reserve_low:  # The reserve can be smaller than 1/32 of the index.
+            urgent_bytes = min(urgent_bytes, max(budget.reserve_bytes // 4, 1))
         if gain_bytes >= min(interval_bytes, urgent_bytes):
             return True
         # Deletes make the next checkpoint smaller, even if they free no whole page of the index.

@@ -23,6 +23,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.content_moving import move_to_class
+from rucket.service.s3.kept_keys import keep_distinct
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -252,6 +253,7 @@ class BucketActions:
         elif adds_marker:
             modified_s = modified_ms(metadata) // 1000
             condition = DeleteCondition(metadata.etag, if_match_last_modified_s=modified_s)
+        await keep_distinct(context, bucket, [due.key])
         command = DeleteObject(
             new_commit_id(context, is_replicated=not adds_marker),
             bucket.bucket_id,

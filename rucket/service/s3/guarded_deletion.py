@@ -8,6 +8,7 @@ from rucket.model.errors import InvalidBucketState, NoSuchKey, PreconditionFaile
 from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
+from rucket.service.s3.kept_keys import keep_distinct
 from rucket.service.s3.rewriting import concurrent_change_error
 from rucket.state.commands import DeleteCondition, DeleteObject
 from rucket.state.versions.object_versions import (
@@ -57,6 +58,7 @@ async def delete_unchanged(
         ConditionalRequestConflict: The bucket's versioning state has changed.
     """
     context.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
+    await keep_distinct(context, bucket, [key])
     command = DeleteObject(
         commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,

@@ -31,6 +31,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
+from rucket.service.s3.kept_keys import keep_distinct
 from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
@@ -350,6 +351,7 @@ async def delete_object(
         NoSuchBucket, PreconditionFailed, AccessDenied: `apply` rejected the delete.
         NoSuchKey: The object is missing, but the condition requires an ETag.
     """
+    await keep_distinct(context, bucket, [deletion.key])
     command = DeleteObject(
         commit_id=new_commit_id(context, is_replicated=deletion.is_replicated),
         bucket_id=bucket.bucket_id,
@@ -410,6 +412,7 @@ async def delete_objects(
     Raises:
         OperatingError: A deletion could not be committed. Other deletions may have succeeded.
     """
+    await keep_distinct(context, bucket, (each.key for each in deletions))  # One commit for all.
     results: list[DeletedObject | S3Error] = []
     count = _REMOTE_DELETES_IN_FLIGHT_MAX if context.index.is_remote() else DELETES_IN_FLIGHT_MAX
     for start in range(0, len(deletions), count):

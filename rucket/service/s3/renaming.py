@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.errors import ConditionalRequestConflict, InvalidBucketState
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.service.commits import committed_or_conflicted, new_commit_id
+from rucket.service.s3.kept_keys import keep_distinct
 from rucket.state.commands import RenameObject
 from rucket.state.outcomes import Committed
 from rucket.state.versions.object_versions import name_of
@@ -73,6 +74,7 @@ async def rename_object(
                 "Copy the object and delete the old one.",
                 BucketName=bucket.name,
             )
+        await keep_distinct(context, bucket, [source_key])
         # If the same request has already succeeded, the object is at the new key.
         renamed = source or replaced
         assert renamed is not None, "a missing object was rejected earlier"

@@ -19,19 +19,16 @@ from urllib.parse import quote
 import msgspec
 
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
-from rucket.model.errors import InvalidArgument, NoSuchUpload, S3Error
-from rucket.service.commits import committed, new_commit_id
+from rucket.model.errors import NoSuchUpload, S3Error
 from rucket.service.index_prefetch import for_each_lookup
 from rucket.service.s3.multipart import parse_upload_id
-from rucket.state.buckets.kept_keys import KEPT_KEY, is_kept, keep
-from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import PutEntities
+from rucket.state.buckets.kept_keys import is_kept
 from rucket.state.rows import find_bucket, find_upload
 from rucket.state.versions.object_versions import find_version
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -82,12 +79,6 @@ async def resolve_request(context: ServiceContext, request: S3Request, operation
     headers = request.headers
     if (name := SOURCE_HEADERS.get(operation)) and name in headers:
         headers = {**headers, name: await _resolve_source(context, headers[name])}
-        if operation in ("MoveObject", "RenameObject"):
-            with suppress(InvalidArgument):  # The operation reports the error.
-                source = parse_copy_source(headers[name])
-                await _keep_distinct(context, source.bucket, [source.key])
-    elif operation == "DeleteObject":
-        await _keep_distinct(context, request.bucket or "", [key])
     return msgspec.structs.replace(request, key=key, headers=headers)
 
 
@@ -103,38 +94,7 @@ async def resolve_deletions(
 
     positions = [at for at, item in enumerate(resolved) if item.key.startswith("/")]
     await for_each_lookup(context, positions, resolve)
-    await _keep_distinct(context, bucket, [resolved[at].key for at in positions])
     return resolved
-
-
-async def _keep_distinct(context: ServiceContext, name: str, keys: Sequence[str]) -> None:
-    """Before resolved keys are removed, records those whose stripped form is another object.
-
-    The request may still be refused. That is harmless, because the keys are already distinct, and
-    each pair of stored objects is recorded only once.
-    """
-    keys = [key for key in keys if key.startswith("/") and strip_slashes(key)]
-    bucket = context.index.read(lambda snapshot: find_bucket(snapshot, name)) if keys else None
-    if (
-        bucket is None
-        or not compatibility_of(bucket).strip_leading_slashes
-        or context.index.read(cluster_version) < KEPT_KEY.since_version
-    ):
-        return
-    endangered: set[str] = set()
-
-    def is_endangered(snapshot: Snapshot, key: str) -> bool:
-        other = find_version(snapshot, bucket.bucket_id, strip_slashes(key), None)
-        return other is not None and not is_kept(snapshot, bucket, key)
-
-    async def check(key: str) -> None:
-        if await context.index.look_up(is_endangered, key):
-            endangered.add(key)
-
-    await for_each_lookup(context, keys, check)
-    if endangered:
-        writes = tuple(keep(bucket, key) for key in sorted(endangered))
-        committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
 
 
 async def _resolve_source(context: ServiceContext, header: str) -> str:

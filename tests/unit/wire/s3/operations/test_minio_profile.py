@@ -9,7 +9,9 @@ from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
+from rucket.service.s3 import objects
 from rucket.service.sessions.key_rotation import SessionKeys
+from rucket.state.rows import applied_position, find_bucket
 from tests.unit.service.sessions.store import HOUR_MS, policy, reading
 from tests.unit.wire.audited_world import World
 
@@ -345,3 +347,38 @@ def test_repeating_the_removal_of_a_key_with_a_slash_spares_the_key_without_it(s
         store.restart()
 
         assert [store.root.get("a/1"), store.root.get("/a/1")] == ["ok", "NoSuchKey"]
+
+
+@pytest.mark.parametrize("remover", ["lifecycle", "replication", "emptying"])
+def test_deleting_a_key_with_a_slash_that_the_server_has_removed_spares_the_other(store, remover):
+    store.root.request("PUT", "/data//a/1", b"literal")
+    _convert(store, strip_leading_slashes=True)
+    bucket = store.gateway.index.read(lambda rows: find_bucket(rows, "data"))
+    deletion = objects.Deletion("/a/1")
+    if remover == "lifecycle":
+        rule = (
+            "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><ObjectSizeGreaterThan>"
+            "2</ObjectSizeGreaterThan></Filter><Expiration><Days>1</Days></Expiration></Rule>"
+            "</LifecycleConfiguration>"
+        )
+        assert store.root.request("PUT", "/data?lifecycle", rule.encode()).code == "ok"
+        _uploads_after(store, 72)
+    elif remover == "replication":
+        store.runner.run(objects.delete_object(store.gateway, bucket, deletion))
+    else:
+        store.runner.run(objects.delete_objects(store.gateway, bucket, [deletion]))
+    assert store.root.request("GET", "/data").texts("Key") == ["a/1", "b/1"]
+
+    store.root.request("DELETE", "/data//a/1")
+
+    assert store.root.get("a/1") == "ok"
+
+
+def test_a_denied_deletion_of_a_key_with_a_slash_writes_nothing(store):
+    store.root.request("PUT", "/data//a/1", b"literal")
+    _convert(store, strip_leading_slashes=True)
+    position = store.gateway.index.read(applied_position)
+
+    assert store.nobody.request("DELETE", "/data//a/1").code == "AccessDenied"
+
+    assert store.gateway.index.read(applied_position) == position

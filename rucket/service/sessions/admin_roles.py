@@ -52,7 +52,7 @@ def authorize_admin_role(
     ):
         return
     if is_in_root_account(settings, caller):
-        if caller.identity is None:
+        if caller.identity is None and not caller.limits:
             return
         if _has_admin_actions(caller) and trusts_by_name(access, role.arn, role.trust_policy):
             return

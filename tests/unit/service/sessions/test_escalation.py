@@ -168,3 +168,16 @@ def test_a_detour_through_another_account_does_not_reach_a_role_with_admin_actio
 
     assert store.user("manager", everything).session(RoleArn=detour).assume(role) == "AccessDenied"
     assert store.alice.assume(role) == "ok"
+
+
+def test_a_root_key_without_admin_actions_does_not_reach_a_role_that_has_them(store):
+    role = store.role("admin", policy(_ADMIN))
+    everything = {"Action": "*", "Resource": "*"}
+    assuming = {"Action": "admin:AssumeAdminRole", "Resource": "*"}
+    narrowed = service_key_caller(store.root, policy=json.loads(policy(everything)))
+    assert not has_admin_access(narrowed)
+
+    assert narrowed.assume(role) == "AccessDenied"
+
+    allowed = service_key_caller(store.root, policy=json.loads(policy(everything, assuming)))
+    assert [allowed.assume(role), service_key_caller(store.root).assume(role)] == ["ok", "ok"]

@@ -12,7 +12,7 @@ from rucket.cli.command_group import command_group
 _EPILOG: Final = """Revoking a session also revokes the sessions derived from it. Examples:
 
 \b
-  rucket admin session revoke --access-key-id ASIAZ3K7QW2MXN4PL6RT
+  rucket admin session revoke --access-key-id ASIAZ3K7QW2MXN4PL62B
   rucket admin session revoke --user 123456789012/alice
   rucket admin session revoke --role-arn arn:aws:iam::123456789012:role/deploy
   rucket admin session revoke --issuer https://login.example.com --subject alice

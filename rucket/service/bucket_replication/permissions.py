@@ -203,6 +203,8 @@ async def delegation_to_store(
     previous = stored.delegation
     if without_session_details(previous) != without_session_details(delegation):
         return delegation
+    if delegation.revocations and not previous.revocations:
+        return delegation  # Most revocations would miss the rules from before the upgrade.
     for rule in configuration.rule:
         if rule.status == "Enabled" and await _rule_refusal(context, previous, bucket, rule):
             return delegation

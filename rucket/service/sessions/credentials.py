@@ -16,7 +16,7 @@ from rucket.service.sessions.monitoring_tokens import (
     MONITORING_POLICY,
     monitoring_key,
 )
-from rucket.service.sessions.revocation import is_revoked
+from rucket.service.sessions.revocation import are_all_revoked_since, is_key_revoked, is_revoked
 from rucket.service.sessions.session_requesters import session_requester
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, key_id_of, open_token
 from rucket.state.credentials.session_kinds import SESSION_KEY
@@ -89,9 +89,10 @@ def _open(sealing_key: bytes, access_key_id: str, token: str, snapshot: Snapshot
         claims, secret = open_token(token, access_key_id, monitoring_key(sealing_key))
         if claims.links[-1].policy != MONITORING_POLICY:
             raise InvalidToken
-        return _OpenedToken(claims, secret, is_revoked(snapshot, claims))
+        has_ended = are_all_revoked_since(snapshot, claims.issued_ms)
+        return _OpenedToken(claims, secret, has_ended or is_revoked(snapshot, claims))
     key = SESSION_KEY.get(snapshot, key_id)
-    if key is None:
+    if key is None or is_key_revoked(snapshot, key_id):
         raise InvalidToken
     try:
         material = unwrap_key(key.secret, sealing_key)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.buckets.delegation import Delegation, Delegator
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import AccessDenied
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
@@ -18,11 +19,16 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.service_key_permissions import user_id_of
 from rucket.service.identity.users import SERVICE_KEY_POLICY, find_credentials
-from rucket.service.sessions.revocation import is_any_revoked, newest_subject_revocation
+from rucket.service.sessions.revocation import (
+    are_all_revoked_since,
+    is_any_revoked,
+    newest_subject_revocation,
+)
 from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
 _RECORDED_KEYS: Final = """
@@ -139,7 +145,7 @@ def is_delegator_revoked(context: ServiceContext, delegation: Delegation) -> boo
 
     This includes a revocation of the session, but not its expiry or the rotation of its key.
     """
-    if context.index.read(lambda snapshot: is_any_revoked(snapshot, delegation.revocations)):
+    if context.index.read(lambda snapshot: _is_session_revoked(snapshot, delegation)):
         return True
     person = delegation.delegator
     if person is None:
@@ -149,6 +155,14 @@ def is_delegator_revoked(context: ServiceContext, delegation: Delegation) -> boo
     with context.index.snapshot() as snapshot:
         revoked_hlc = newest_subject_revocation(snapshot, person.issuer, person.names)
     return revoked_hlc > person.seen_hlc
+
+
+def _is_session_revoked(snapshot: Snapshot, delegation: Delegation) -> bool:
+    if delegation.revocations:
+        return is_any_revoked(snapshot, delegation.revocations)
+    # Before cluster version 9, a delegation recorded only when its session was issued.
+    issued = dict(delegation.conditions).get("aws:tokenissuetime", ())
+    return any(are_all_revoked_since(snapshot, parse_iso8601(each) or 0) for each in issued)
 
 
 def _delegator(context: ServiceContext, requester: Requester) -> Delegator | None:

@@ -23,6 +23,7 @@ from rucket.model.messages.region_messages import Batch, Result, SentEntity
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, unwrap_key, wrap_key
+from rucket.service.sessions.revocation import all_revocations, is_key_revoked
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.sessions.tokens import KEY_ID_SIZE_BYTES, SHARE_LINK_S_MAX
 from rucket.state.commands import PutEntities
@@ -129,8 +130,9 @@ class SessionKeys:
         """
         if self._context.cluster is not None:
             await self._context.cluster.read_barrier()
-        stored = (each for each in self._entities() if each.value is not None)
-        await self._write([SESSION_KEY.write(each.key.owner, None) for each in stored])
+        key_ids = [each.key.owner for each in self._entities() if each.value is not None]
+        deletions = [SESSION_KEY.write(each, None) for each in key_ids]
+        await self._write([*deletions, *all_revocations(key_ids)])
 
     async def _maintain_or_log(self) -> None:
         try:
@@ -190,10 +192,12 @@ class SessionKeys:
                 await context.cluster.read_barrier()
 
     def _entities(self) -> list[Entity]:
+        """Returns the stored keys that have not been revoked."""
         prefix = kind_prefix(SESSION_KEY.number)
         with self._context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
-        return [ENTITY.decode(value) for _, value in rows]
+            entities = (ENTITY.decode(value) for _, value in rows)
+            return [each for each in entities if not is_key_revoked(snapshot, each.key.owner)]
 
     def _keys(self) -> list[UsableKey]:
         """Returns the keys that this node can unwrap, oldest first."""

@@ -18,11 +18,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidArgument, NoSuchEntity, NoSuchUser, OperatingError, S3Error
-from rucket.model.feature_versions import SESSIONS_VERSION
+from rucket.model.feature_versions import GUARANTEES_VERSION, SESSIONS_VERSION
+from rucket.model.hlc import physical_ms_of
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import find_requester
 from rucket.service.node_versions import require_version
-from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin
+from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin, has_id_checksum
 from rucket.service.sessions.web_tokens import is_subject
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rucket.model.buckets.delegation import Revocable
-    from rucket.model.entities import EntityKey
+    from rucket.model.entities import EntityKey, EntityWrite
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -55,6 +56,9 @@ class Scope(enum.StrEnum):
     ROLE = "role"
     ISSUER = "issuer"
     SUBJECT = "subject"
+    ALL = "all"
+    KEY = "key"
+    """A session key. Unlike a deletion of the key, a concurrent rotation cannot undo this."""
 
 
 def newest_revocation(snapshot: Snapshot, link: Link, origin: KeyOrigin | WebOrigin | None) -> int:
@@ -97,13 +101,34 @@ def is_revoked(snapshot: Snapshot, claims: SessionClaims) -> bool:
     )
 
 
-def revocations_of(claims: SessionClaims) -> tuple[Revocable, ...]:
-    """Returns the revocations of a session, user, role or issuer that would end a session."""
+def all_revocations(key_ids: Iterable[str]) -> list[EntityWrite]:
+    """Returns the writes that revoke all sessions, together with the given session keys."""
+    scoped = [(Scope.ALL, ""), *((Scope.KEY, each) for each in key_ids)]
+    return [REVOCATION.write(scope.value, value=True, name=name) for scope, name in scoped]
+
+
+def is_key_revoked(snapshot: Snapshot, key_id: str) -> bool:
+    """Returns whether a session key must no longer be used."""
+    return bool(REVOCATION.get(snapshot, Scope.KEY, key_id))
+
+
+def are_all_revoked_since(snapshot: Snapshot, issued_ms: int) -> bool:
+    """Returns whether all sessions were revoked at or after a time.
+
+    This check depends on clocks, so it serves only where no timestamp of a revocation is recorded.
+    """
+    revoked_hlc = _written_hlc(snapshot, REVOCATION.key(Scope.ALL, ""))
+    return revoked_hlc > 0 and physical_ms_of(revoked_hlc) >= issued_ms
+
+
+def revocations_of(snapshot: Snapshot, claims: SessionClaims) -> tuple[Revocable, ...]:
+    """Returns the revocations that would end a valid session, apart from those of subjects."""
     origin, seen_hlc = claims.origin, claims.links[0].seen_hlc
     found: list[Revocable] = [
+        (Scope.ALL.value, "", _written_hlc(snapshot, REVOCATION.key(Scope.ALL, ""))),
         (Scope.USER.value, origin.user_id, seen_hlc)
         if isinstance(origin, KeyOrigin)
-        else (Scope.ISSUER.value, origin.issuer, seen_hlc)
+        else (Scope.ISSUER.value, origin.issuer, seen_hlc),
     ]
     for link in claims.links:
         found.append((Scope.SESSION.value, link.access_key_id, 0))
@@ -144,6 +169,7 @@ async def revoke_session(context: ServiceContext, access_key_id: str) -> None:
 
     Raises:
         InvalidArgument: The ID is not the access key ID of a session.
+        NoSuchEntity: The ID has no valid checksum. The revocation is stored nevertheless.
     """
     if _SESSION_ID.fullmatch(access_key_id) is None:
         raise InvalidArgument(
@@ -151,6 +177,13 @@ async def revoke_session(context: ServiceContext, access_key_id: str) -> None:
             f"{ACCESS_KEY_PREFIX}."
         )
     await _revoke(context, Scope.SESSION, access_key_id)
+    is_finalized = context.index.read(cluster_version) >= GUARANTEES_VERSION
+    if is_finalized and not has_id_checksum(access_key_id):
+        raise NoSuchEntity(
+            f"The access key ID {access_key_id} has an invalid checksum. Compare it with the ID in "
+            "the audit log. If the ID is correct, an earlier release issued it, and the session "
+            "has ended, because the revocation was stored."
+        )
 
 
 async def revoke_user(context: ServiceContext, name: str) -> None:

@@ -95,7 +95,7 @@ def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[R
         stands_for_key,
         origin=started_by,
         is_share_link=claims.links[-1].is_share_link,
-        revocations=revocations_of(claims),
+        revocations=context.index.read(lambda snapshot: revocations_of(snapshot, claims)),
     )
     tags = {key.lower(): (key, value) for key, value in (*requester.tags, *claims.tags)}
     return replace(requester, session=session, tags=tuple(tags.values())), expires_ms

@@ -13,6 +13,7 @@ token.
 from __future__ import annotations
 
 import base64
+import hashlib
 import hmac
 import zlib
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -42,6 +43,7 @@ _NONCE_START: Final = 1 + KEY_ID_SIZE_BYTES
 _HEADER_SIZE_BYTES: Final = _NONCE_START + 12
 _TAG_SIZE_BYTES: Final = 16
 _ACCESS_KEY_RANDOM_BYTES: Final = 10
+_ID_CHECKSUM_LENGTH: Final = 2
 _SECRET_SIZE_BYTES: Final = 30
 
 
@@ -141,7 +143,18 @@ _DECODER: Final = msgpack_decoder(SessionClaims)
 def new_access_key_id(random: Random) -> str:
     """Generates the access key ID of a session, which also identifies the session."""
     random_part = base64.b32encode(random.token_bytes(_ACCESS_KEY_RANDOM_BYTES))
-    return ACCESS_KEY_PREFIX + random_part.decode()
+    start = ACCESS_KEY_PREFIX + random_part.decode()[:-_ID_CHECKSUM_LENGTH]
+    return start + _id_checksum(start)
+
+
+def has_id_checksum(access_key_id: str) -> bool:
+    """Returns False for nearly all mistyped IDs, and for the IDs that earlier releases issued."""
+    return access_key_id.endswith(_id_checksum(access_key_id[:-_ID_CHECKSUM_LENGTH]))
+
+
+def _id_checksum(start: str) -> str:
+    digest = hashlib.sha256(start.encode()).digest()
+    return base64.b32encode(digest).decode()[:_ID_CHECKSUM_LENGTH]
 
 
 def seal_token(claims: SessionClaims, key_id: str, key: bytes, random: Random) -> SealedSession:

@@ -94,6 +94,8 @@ class ClusterSettings(Section):
         active_secrets: secrets that replace `secret`, with at least 32 characters each. A node uses
             the first secret and accepts all of them. The entry ``initial`` stands for `secret`, or
             for the secret that Rucket has generated or derived.
+        allow_short_password: let ``rucket server`` derive the secret from a root password with
+            fewer than 32 characters, which anyone who reaches the cluster ports can guess offline.
         peer_keys: rotatable keys that nodes need in addition to `secret`, with at least 32
             characters each. A node authenticates with the first key and accepts any listed key. The
             entry ``none`` stands for no key.
@@ -184,6 +186,7 @@ class ClusterSettings(Section):
     tls_only: bool = False
     active_secrets: ActiveSecrets = (INITIAL_SECRET,)
     accepted_tolerance: int = Field(default=0, ge=0, le=16)
+    allow_short_password: bool = False
 
     @field_validator("levels")
     @classmethod

@@ -95,8 +95,12 @@ _WITHOUT_LISTENERS: Final = {
 """Overrides that allow the settings to load even if credentials are missing or ports conflict."""
 
 _PLACEHOLDER_SECRET: Final = "replaced once the root credentials are known"  # noqa: S105
+_PLACEHOLDER_SOURCE: Final = "dns:invalid"
 _PLACEHOLDER_CLUSTER: Final[Sequence[tuple[str, Values]]] = (
-    ("MinIO's defaults", {"cluster": {"discover": "dns:invalid", "secret": _PLACEHOLDER_SECRET}}),
+    (
+        "MinIO's defaults",
+        {"cluster": {"discover": _PLACEHOLDER_SOURCE, "secret": _PLACEHOLDER_SECRET}},
+    ),
 )
 """Defaults that allow `[cluster]` settings to load before the URLs have been translated."""
 
@@ -393,7 +397,8 @@ def _drives_of_urls(
         devices = tuple(DeviceSettings(path=path) for path in node.drives[1:])
         storage = given.storage.model_copy(update={"data_dir": node.drives[0], "devices": devices})
         settings = given.model_copy(update={"storage": storage})
-        cluster |= _derived_secrets(root, variables, settings, warnings)
+        is_exposed = not _listens_on_loopback(nodes, given)
+        cluster |= _derived_secrets(root, variables, settings, warnings, is_exposed=is_exposed)
     # Nodes on different loopback addresses of one machine may all use the same ports.
     metrics = {"bind": bind.host if bind.is_loopback else None}
     has_one_port = len({each.address.port for each in nodes}) == 1
@@ -405,8 +410,20 @@ def _drives_of_urls(
     )
 
 
+def _listens_on_loopback(nodes: Sequence[minio_cluster.MinioNode], given: Settings) -> bool:
+    """Returns whether only this machine can reach this node's cluster ports."""
+    if given.cluster.bind:
+        return given.cluster.bind_address.is_loopback
+    return given.cluster.discover == _PLACEHOLDER_SOURCE and minio_cluster.are_on_loopback(nodes)
+
+
 def _derived_secrets(
-    root: tuple[str, str], variables: _Variables, settings: Settings, warnings: list[str]
+    root: tuple[str, str],
+    variables: _Variables,
+    settings: Settings,
+    warnings: list[str],
+    *,
+    is_exposed: bool,
 ) -> dict[str, object]:
     """Returns the `[cluster]` settings with which the root credentials authenticate the nodes.
 
@@ -446,7 +463,7 @@ def _derived_secrets(
                 "that setting. For the data of a single server, see 'Converting a single "
                 "server to a cluster' in docs/guides/cluster.md"
             ) from None
-    if INITIAL_SECRET in cluster.active_secrets:
+    if is_exposed and INITIAL_SECRET in cluster.active_secrets:
         _check_password_length(first[1], settings, warnings)
     return {"secret": secret, "peer_keys": None if first == root else [derive_secret(*root)]}
 
@@ -463,12 +480,12 @@ def _check_password_length(password: str, settings: Settings, warnings: list[str
         f"{SHARED_SECRET_LENGTH_MIN} characters, so anyone who reaches the cluster ports could "
         "guess that password offline"
     )
-    is_confirmed = "active_secrets" in settings.cluster.model_fields_set
+    is_confirmed = settings.cluster.allow_short_password or len(settings.cluster.active_secrets) > 1
     if not is_confirmed and not _has_node_data(settings):
         raise ConfigurationError(
             f"the {risk}. For a new cluster, set RUCKET__CLUSTER__SECRET to the same result of "
             "`openssl rand -hex 32` on all nodes. To join an existing cluster, or to accept the "
-            """risk, set RUCKET__CLUSTER__ACTIVE_SECRETS='["initial"]'"""
+            "risk, set RUCKET__CLUSTER__ALLOW_SHORT_PASSWORD=true"
         )
     warnings.append(f"The {risk}. See 'Changing the secret' in docs/guides/cluster.md.")
 

@@ -10,6 +10,7 @@ Source: ``NewEndpoint`` in ``cmd/endpoint.go`` and ``isLocalHost`` in ``cmd/net.
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 import posixpath
 import re
 import socket
@@ -160,6 +161,19 @@ def find_local_node(
             f"{', '.join(node.name for node in nodes)}"
         )
     return found[0]
+
+
+def are_on_loopback(nodes: Sequence[MinioNode]) -> bool:
+    """Returns whether every host resolves, and only to loopback addresses.
+
+    The local host alone is no evidence, because discovery replaces its loopback address if another
+    host is remote.
+    """
+    found = (resolve(host) for host in {node.address.host for node in nodes})
+    return all(
+        addresses and all(ipaddress.ip_address(each).is_loopback for each in addresses)
+        for addresses in found
+    )
 
 
 def _nodes_at(nodes: Sequence[MinioNode], bind: BindAddress) -> list[MinioNode]:

@@ -23,9 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _HOSTS = ("127.0.71.1", "127.0.71.2", "127.0.71.3")
-_FIRST, _NEW, _OTHER = (
-    f"the-{it}-root-password-of-this-cluster" for it in ("first", "new", "other")
-)
+_FIRST, _NEW, _OTHER = "first-password", "new-password", "other-password"
 
 
 def _stop(server: ForkedRucket) -> None:

@@ -210,7 +210,7 @@ def test_a_new_cluster_derives_no_secret_from_a_short_password(monkeypatch) -> N
 @pytest.mark.parametrize("trace", ["data1/rucket.json", "data2/owner.json", None])
 def test_an_existing_cluster_keeps_its_derived_secret_with_a_warning(monkeypatch, trace) -> None:
     if trace is None:
-        monkeypatch.setenv("RUCKET__CLUSTER__ACTIVE_SECRETS", '["initial"]')
+        monkeypatch.setenv("RUCKET__CLUSTER__ALLOW_SHORT_PASSWORD", "true")
     else:
         Path(trace).parent.mkdir()
         Path(trace).touch()
@@ -222,6 +222,28 @@ def test_an_existing_cluster_keeps_its_derived_secret_with_a_warning(monkeypatch
         "7210932cf0a19e494fce13a351500e9d43b6d601d23f54c9fa2ce2ff7a8d3959",
     )
     assert any("guess that password offline" in each for each in translation.warnings)
+
+
+@pytest.mark.parametrize(
+    ("urls", "bind", "is_accepted"),
+    [
+        ("http://127.0.0.1:{9000...9002}/~/data", None, True),
+        ("http://minio2:{9000...9002}/~/data", None, True),
+        ("http://minio{1...3}/~/data", "127.0.0.1:19000", True),
+        ("http://127.0.0.1:{9000...9002}/~/data", "0.0.0.0:19000", False),
+        ("http://minio2/~/data http://unknown{1...2}/~/data", None, False),
+    ],
+)
+def test_a_short_password_is_accepted_only_on_loopback(monkeypatch, urls, bind, is_accepted):
+    if bind is not None:
+        monkeypatch.setenv("RUCKET__CLUSTER__BIND", bind)
+    command = MinioCommand(urls.replace("/~", str(Path.cwd())).split())
+
+    if is_accepted:
+        assert not any("offline" in it for it in translate(command, _ROOT | _SHORT).warnings)
+    else:
+        with pytest.raises(ConfigurationError, match="RUCKET__CLUSTER__ALLOW_SHORT_PASSWORD=true"):
+            translate(command, _ROOT | _SHORT)
 
 
 def test_a_random_secret_can_replace_the_derived_secret(monkeypatch) -> None:

@@ -465,3 +465,18 @@ def test_who_is_below_an_account_goes_with_its_root(
         assert made_again["account_id"] == made["account_id"]
         assert client("iam", target, credentials_of(made_again)).list_users()["Users"] == []
         admin.call("DELETE", f"/users/{name}")
+
+
+def test_a_policy_cannot_allow_a_user_who_does_not_exist(account: Account) -> None:
+    account_id = account.iam.get_user()["User"]["Arn"].split(":")[4]
+    statement = {
+        "Effect": "Allow",
+        "Principal": {"AWS": f"arn:aws:iam::{account_id}:user/nobody-has-this-name"},
+        "Action": "s3:GetObject",
+        "Resource": f"arn:aws:s3:::{account.bucket}/*",
+    }
+    document = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+    code = refusal(account.s3.put_bucket_policy, Bucket=account.bucket, Policy=document)
+
+    assert code == "MalformedPolicy"

@@ -6,6 +6,7 @@ A value is either a string or an S3 API document in boto3's format, with dates a
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -32,6 +33,7 @@ _CANNED_ACLS: dict[str, _Grants] = {
 # Errors that are ignored when a setting is removed. Object lock cannot be disabled, nor can
 # versioning on a locked bucket, and a bucket with ACLs disabled has no ACL to reset.
 _IGNORED_REMOVAL_ERRORS = frozenset({"InvalidBucketState", "AccessControlListNotSupported"})
+_PRINCIPAL_WAIT_S = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +211,19 @@ def _document_setting(
     )
 
 
+def _put_policy(client: Client, bucket: str, value: Any) -> None:
+    """Store a policy, and wait for any user or role that the deployment is still creating."""
+    for remaining_s in range(_PRINCIPAL_WAIT_S, -1, -1):
+        try:
+            client.put_bucket_policy(Bucket=bucket, Policy=json.dumps(value))
+        except ClientError as error:
+            if not remaining_s or "before you store the policy" not in str(error):
+                raise
+            time.sleep(1)
+        else:
+            return
+
+
 def _put_versioning(client: Client, bucket: str, status: str) -> None:
     client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
 
@@ -251,9 +266,7 @@ _SETTINGS: Mapping[str, _Setting] = {
     ),
     "policy": _Setting(
         lambda client, bucket: json.loads(client.get_bucket_policy(Bucket=bucket)["Policy"]),
-        lambda client, bucket, value: client.put_bucket_policy(
-            Bucket=bucket, Policy=json.dumps(value)
-        ),
+        _put_policy,
         lambda client, bucket: client.delete_bucket_policy(Bucket=bucket),
     ),
     "versioning": _Setting(

@@ -118,9 +118,12 @@ class BucketReach:
         """Yields a key for each pattern that allows access, or that is exempt from a denial."""
         yield folder + _WILDCARD
         access, find = self._access, lookup(self._access.known)
-        arn = BUCKET_ARN_PREFIX + self._bucket.name
+        arn, requester = BUCKET_ARN_PREFIX + self._bucket.name, access.requester
+        generation = "" if requester.identity is None else requester.identity.generation
         for base, statement in relevant_statements(access, arn, self._bucket):
-            is_named = statement.principals.include(access.requester.principal_names)
+            is_named = statement.principals.include(requester.principal_names) or bool(
+                statement.principals.reach(requester, generation)
+            )
             if is_named == statement.excludes_principals:
                 continue
             is_deny = statement.effect is Effect.DENY

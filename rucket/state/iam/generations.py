@@ -107,6 +107,11 @@ def find_abandoned_grant(snapshot: Snapshot, stored: bytes, document: bytes) -> 
     return next((each.arn for each in _principals(document) if each.name.key in abandoned), None)
 
 
+def unheld_names(snapshot: Snapshot, document: bytes) -> dict[str, Name]:
+    """Returns the names that a policy allows and that no IAM user or role has, by their ARNs."""
+    return {it.arn: it.name for it in _principals(document) if not _holder_id(snapshot, it.name)}
+
+
 def allowed_principals(policy: dict[str, Any]) -> list[dict[str, Any]]:
     """Returns the Principal elements of the Allow statements that have AWS principals."""
     return [

@@ -16,6 +16,7 @@ from rucket.state.buckets.import_access import sync_all_import_flags
 from rucket.state.buckets.quota_counters import sync_all_quota_counters
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
 from rucket.state.iam.indexing import supports_iam_records
+from rucket.state.new_stores import record_first_version
 from rucket.state.outcomes import Committed
 from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import USER
@@ -39,6 +40,7 @@ def raise_version_and_convert(
     """Raises the cluster version, and starts the conversions that the new version requires."""
     before = supports_entities(transaction), supports_iam_records(transaction)
     old_version = cluster_version(transaction)
+    record_first_version(command.version, hlc, transaction)
     outcome = raise_cluster_version(command, hlc, transaction)
     if old_version < QUOTAS_VERSION <= command.version:
         sync_all_quota_counters(transaction)

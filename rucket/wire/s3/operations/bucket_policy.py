@@ -24,7 +24,7 @@ from rucket.policy.bucket_policy import (
     check_policy,
 )
 from rucket.service.authorization.acl_modes import is_public
-from rucket.service.authorization.policy_binding import bind_bucket_policy
+from rucket.service.authorization.policy_binding import bind_bucket_policy, require_principals
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
@@ -64,6 +64,7 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
     policy = check_policy(document, bucket.name)
     check_keys_for_version(policy, context.index.read(cluster_version))
+    await require_principals(context, document, bucket.configurations.get(POLICY))
 
     async def store() -> None:
         bucket = bucket_of(context, request, "PutBucketPolicy")

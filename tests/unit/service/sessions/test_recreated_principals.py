@@ -8,8 +8,9 @@ import pytest
 from rucket.ports.index import Table
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket, DeclaredUser
-from rucket.state.cluster_version import CLUSTER_VERSION
-from tests.unit.service.sessions.store import Caller, policy, reading
+from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION
+from rucket.state.commands import RaiseClusterVersion
+from tests.unit.service.sessions.store import HOUR_MS, Caller, policy, reading
 
 DENIED = "AccessDenied"
 
@@ -160,3 +161,66 @@ def test_nothing_is_recorded_before_the_upgrade_is_finalized(store):
     ann, document = store.user("ann"), grant(arn_of(store, "user/ann"))
 
     assert [put_policy(store, document), ann.get(), stored_policy(store)] == ["ok", "ok", document]
+
+
+def test_a_successor_is_shown_the_prefixes_that_it_has_been_granted(store):
+    delete_user(store, "ann", store.user("ann"))
+    ann = store.user("ann")
+    statement = {"Principal": {"AWS": arn_of(store, "user/ann")}, "Action": "s3:PutObject"}
+    put_policy(store, policy({**statement, "Resource": "arn:aws:s3:::data/inbox/*"}))
+
+    assert ann.do("GetCallerAccess", Bucket="data").texts("Prefix") == ["inbox/"]
+
+
+def raise_version(store, old_version):
+    """Repeats the store's upgrade. A new store starts with no version."""
+    if old_version is None:
+        store.node.index.delete(Table.META, CLUSTER_VERSION)
+    else:
+        store.node.index.put(Table.META, CLUSTER_VERSION, old_version.to_bytes(2))
+    command = RaiseClusterVersion(b"v" * 16, NEWEST_CLUSTER_VERSION)
+    store.runner.run(store.gateway.commits.commit(command))
+
+
+@pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
+def test_a_new_store_refuses_a_grant_to_a_principal_that_does_not_exist(store, name):
+    raise_version(store, None)
+    arn = arn_of(store, name)
+
+    assert put_policy(store, grant(arn)) == "MalformedPolicy"
+
+    assert put_policy(store, grant(arn, "Deny")) == "ok"
+    store.user("ann") if name.startswith("user/") else store.role("ann")
+    assert put_policy(store, grant(arn)) == "ok"
+
+
+def test_a_new_store_accepts_root_users_other_stores_and_single_sign_on(store):
+    raise_version(store, None)
+    alice = store.alice.do("GetCallerIdentity")["Account"]
+    arns = [
+        f"arn:aws:iam::{alice}:user/alice",
+        "arn:aws:iam::111111111111:user/ann",
+        arn_of(store, "assumed-role/oidc:login.example.com/ada"),
+    ]
+
+    assert put_policy(store, grant(arns)) == "ok"
+    assert put_policy(store, grant(arn_of(store, "user/alice"))) == "MalformedPolicy"
+
+
+@pytest.mark.parametrize("old_version", [None, 8])
+def test_an_upgraded_store_still_accepts_a_grant_to_a_future_user(store, old_version):
+    store.advance(2 * HOUR_MS)
+    raise_version(store, old_version)
+
+    assert put_policy(store, grant(arn_of(store, "user/ann"))) == "ok"
+    assert store.user("ann").get() == "ok"
+
+
+def test_a_new_store_accepts_a_declared_grant_to_a_future_user_and_its_repetition(store):
+    raise_version(store, None)
+    document = grant(arn_of(store, "user/ann"))
+    declared = DeclaredBucket("data", documents={"policy": document.encode()})
+    store.runner.run(apply_declarations(store.gateway, Declarations((declared,))))
+
+    assert put_policy(store, document) == "ok"
+    assert store.user("ann").get() == "ok"

@@ -387,6 +387,7 @@ class RegionStream:
             self._local_failure_count = 0
         note = FULL_SYNC.deletion() if full_sync is None else FULL_SYNC.update(full_sync)
         if has_new_skips:
+            self._link.superseded.note_stored(skips)
             confirmations.append(SUPERSEDED.update(skips) if skips else SUPERSEDED.deletion())
         await self._status.commit(position, note, *confirmations)
         self._stored_skips = skips

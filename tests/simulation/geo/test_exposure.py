@@ -4,11 +4,14 @@ import json
 
 import pytest
 
+from rucket.model.errors import OverloadedError
+from rucket.service.geo.permissions import unsent_writes
 from rucket.state.grants.pending_grants import pending_grants
 from tests.simulation.geo.coordinated import NAMES, run_coordinated
 from tests.simulation.geo.ways import Ways
 from tests.simulation.http_exchange import HttpRequest, exchange
 from tests.simulation.s3_client import HOST
+from tests.simulator.process import SimulatedTasks
 
 _ALLOW = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
 _POLICY = {"Version": "2012-10-17", "Statement": [{**_ALLOW, "Resource": "arn:aws:s3:::site/*"}]}
@@ -123,5 +126,31 @@ def test_no_grant_waits_for_a_region_that_nobody_reaches(is_silent):
 
         assert [await _read(regions, name, "open") for name in ("ap", "us")] == ["open"] * 2
         assert not regions.regions["us"].gateway_of_clients().index.read(pending_grants)
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("fault", ["slow", "failing"])
+def test_a_grant_follows_a_region_that_cannot_list_its_unsent_writes(monkeypatch, backlog, fault):
+    run_blocking = SimulatedTasks.run_blocking
+
+    async def faulty(tasks, work, *arguments):
+        if work is unsent_writes._logged_versions:
+            if fault == "failing":
+                raise OverloadedError("no thread is free")
+            await tasks.sleep(10)
+        return await run_blocking(tasks, work, *arguments)
+
+    async def story(regions):
+        await _begin(regions)
+        backlog.add(b"second draft")
+        await regions.do("eu", "PUT /site/secret", "second draft")
+        monkeypatch.setattr(SimulatedTasks, "run_blocking", faulty)
+        await _publish(regions, "us")
+
+        assert "secret" not in await _read_everywhere(regions, "secret")
+        backlog.clear()
+        await regions.converge()
+        assert await _read_everywhere(regions, "secret") == {"second draft"}
 
     run_coordinated(story)

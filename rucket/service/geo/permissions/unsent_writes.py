@@ -11,7 +11,7 @@ from __future__ import annotations
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import CorruptionError, LogPositionLostError
+from rucket.model.errors import OperatingError
 from rucket.model.setting_requests import UnsentWrite, UnsentWrites
 from rucket.ports.index import read_ahead
 from rucket.service.geo.progress.pending import pending_versions
@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 _WRITES_MAX: Final = 500
 _KEY_LENGTHS_MAX: Final = 64 * 1024
 """The list must cross a saturated link before its region counts as unreachable."""
+
+_READ_S_MAX: Final = 0.5
+"""A region that responds late, or with an error, counts as unreachable, and no grant follows it."""
 
 _RECORDS_MAX: Final = 5000
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
@@ -64,8 +67,9 @@ async def list_unsent_writes(
         if open_log is None or last - after > _RECORDS_MAX:
             return _UNKNOWN
         try:
-            changes += await context.tasks.run_blocking(_logged_versions, open_log, after, last)
-        except (LogPositionLostError, CorruptionError):
+            reading = context.tasks.run_blocking(_logged_versions, open_log, after, last)
+            changes += await context.tasks.within(_READ_S_MAX, reading)
+        except (OperatingError, TimeoutError):
             return _UNKNOWN
     writes = dict.fromkeys(
         UnsentWrite(each.bucket_name, each.key, each.version)

@@ -8,6 +8,7 @@ because it does not read the skipped change again after a restart.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.grant_order import DeliveryProgress
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 _KEYS_MAX: Final = 2000
 
+_Place = tuple[str, str | None]
+
 
 class _Skipped(NamedTuple):
     """The timestamps of a key's first and last skipped change, and a bound on their successor."""
@@ -35,17 +38,20 @@ class SupersededChanges:
     """The skipped changes whose successors have not reached a peer yet."""
 
     def __init__(self) -> None:
-        # An empty key stands for changes that only the progress of their bucket can settle.
-        self._skipped: dict[tuple[str, str], _Skipped] = {}
+        # An empty key stands for changes that only the progress of their bucket can settle. Later
+        # changes of that kind collect under None, so that they cannot keep the first entry open.
+        self._skipped: dict[_Place, _Skipped] = {}
+        self._own_summaries: deque[Mapping[str, tuple[int, int]]] = deque(maxlen=2)
 
     def add(self, change: VersionChange, applied_hlc: int) -> None:
         """Records that a change's version no longer existed at `applied_hlc`."""
         hlc = change.changed_hlc or (change.version or NULL_VERSION).hlc
         # A newer version does not replace a version that has an ID.
         has_id = bool(change.changed_hlc) and change.version is not None
-        place = change.bucket_name, change.key
+        name = change.bucket_name
+        place: _Place = name, change.key
         if has_id or (place not in self._skipped and len(self._skipped) >= _KEYS_MAX):
-            place = change.bucket_name, ""
+            place = name, None if (name, "") in self._skipped else ""
         known = self._skipped.get(place, _Skipped(hlc, hlc, 0))
         self._skipped[place] = _Skipped(
             min(known.first_hlc, hlc), max(known.last_hlc, hlc), applied_hlc
@@ -60,8 +66,17 @@ class SupersededChanges:
                 found[name] = min(first_hlc, each.first_hlc), max(bound_hlc, each.successor_hlc_max)
         return found
 
+    def note_stored(self, summary: Mapping[str, tuple[int, int]]) -> None:
+        """Records a summary that this process is about to store."""
+        self._own_summaries.append(summary)
+
     def restore(self, summary: Mapping[str, tuple[int, int]]) -> None:
-        """Adds the changes of a stored summary."""
+        """Adds the changes of a stored summary, unless this process knows their keys.
+
+        A summary has no keys, so its changes wait for the whole backlog of their bucket.
+        """
+        if summary in self._own_summaries:
+            return
         for name, (first_hlc, bound_hlc) in summary.items():
             known = self._skipped.get((name, ""), _Skipped(first_hlc, first_hlc, 0))
             self._skipped[name, ""] = known._replace(
@@ -88,7 +103,9 @@ class SupersededChanges:
 
     def forget_until(self, progress: DeliveryProgress) -> None:
         """Drops the changes whose successors the stream has delivered."""
-        self._skipped = dict(self._open_at(progress))
+        self._skipped = skipped = dict(self._open_at(progress))
+        for name in [name for name, key in skipped if key is None and (name, "") not in skipped]:
+            skipped[name, ""] = skipped.pop((name, None))
 
     def limit(self, progress: DeliveryProgress) -> DeliveryProgress:
         """Returns the progress that remains if each skipped change waits for its successor."""
@@ -97,7 +114,7 @@ class SupersededChanges:
             unfinished[name] = min(each.first_hlc, unfinished.get(name, each.first_hlc))
         return DeliveryProgress(progress.hlc, unfinished)
 
-    def _open_at(self, progress: DeliveryProgress) -> list[tuple[tuple[str, str], _Skipped]]:
+    def _open_at(self, progress: DeliveryProgress) -> list[tuple[_Place, _Skipped]]:
         return [
             (place, each)
             for place, each in self._skipped.items()

@@ -1,4 +1,4 @@
-"""A tag change outside the home region either cancels an expiration or fails."""
+"""A change outside the home region either cancels an expiration, or shows that it was late."""
 
 import pytest
 
@@ -58,5 +58,61 @@ def test_a_region_that_is_cut_off_still_accepts_tags():
         regions.isolate("us")
 
         await regions.do("us", "PUT /bucket/key?tagging=", KEEP)
+
+    run_coordinated(story)
+
+
+NONCURRENT_RULE = (
+    "<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status><Filter/>"
+    "<NoncurrentVersionExpiration><NoncurrentDays>1000</NoncurrentDays>"
+    "</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+)
+
+
+async def prepare_versions(regions, method="DELETE"):
+    """Returns the paths of two noncurrent versions, and of the version or marker above them."""
+    await regions.do("eu", "PUT /bucket")
+    await regions.do("eu", "PUT /bucket?versioning=", VERSIONING)
+    await regions.do("eu", "PUT /bucket?lifecycle=", NONCURRENT_RULE)
+    responses = [await regions.do("eu", f"{it} /bucket/key") for it in ("PUT", "PUT", method)]
+    await regions.converge()
+    regions.stall_replication()
+    return [f"/bucket/key?versionId={each.headers['x-amz-version-id']}" for each in responses]
+
+
+@pytest.mark.parametrize("method", ["DELETE", "PUT"], ids=["marker", "version"])
+def test_an_uncovered_version_is_current_in_the_home_region_at_once(method):
+    async def story(regions):
+        _, uncovered, newest = await prepare_versions(regions, method)
+
+        await regions.do("us", f"DELETE {newest}")
+
+        response = await regions.do("eu", "GET /bucket/key")
+        assert uncovered.endswith(response.headers["x-amz-version-id"])
+
+    run_coordinated(story)
+
+
+def test_removing_a_marker_uncovers_no_version_that_has_expired():
+    async def story(regions):
+        *expired, marker = await prepare_versions(regions)
+        for path in expired:
+            await regions.do("eu", f"DELETE {path}")
+
+        await regions.do("us", f"DELETE {marker}")
+
+        assert (await regions.send("us", "GET /bucket/key")).status == 404
+
+    run_coordinated(story)
+
+
+def test_a_region_that_is_cut_off_still_removes_markers():
+    async def story(regions):
+        *_, marker = await prepare_versions(regions)
+        regions.isolate("us")
+
+        await regions.do("us", f"DELETE {marker}")
+
+        await regions.do("us", "GET /bucket/key")
 
     run_coordinated(story)

@@ -35,7 +35,10 @@ from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.key_state import possible_alias
 from rucket.service.geo.moves.move_order import require_replacements
-from rucket.service.geo.requests.expiry_cancellation import confirm_tags_at_home
+from rucket.service.geo.requests.expiry_cancellation import (
+    confirm_deletion_at_home,
+    confirm_tags_at_home,
+)
 from rucket.service.geo.requests.grant_dependencies import GrantDependencies
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.requests.key_sync import KeySync
@@ -143,13 +146,16 @@ class RegionCoordinator(Commits):
             if home is None:
                 return await self.decisions.commit(command)
             return await self._delegate(home, bucket, command)
-        if (
-            isinstance(command, DeleteObject)
-            and await self._needs_object(bucket, command)
-            and not await self.fetches.fetch_if_missing(bucket, refs_of(command)[0])
-        ):
-            return _STILL_REPLICATING
+        if isinstance(command, DeleteObject):
+            return await self._delete(bucket, command)
         return await context.commits.commit(command)
+
+    async def _delete(self, bucket: BucketInfo, command: DeleteObject) -> Record:
+        needs_object = await self._needs_object(bucket, command)
+        if needs_object and not await self.fetches.fetch_if_missing(bucket, refs_of(command)[0]):
+            return _STILL_REPLICATING
+        outcome = await self._context.commits.commit(command)
+        return await confirm_deletion_at_home(self._context, self.keys, bucket, command, outcome)
 
     async def _needs_object(self, bucket: BucketInfo, command: DeleteObject) -> bool:
         """Returns whether a deletion has its full effect only if its object has arrived."""

@@ -39,7 +39,7 @@ from rucket.state.commands import (
     RenameObject,
 )
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
-from rucket.state.regions.causality import is_newer
+from rucket.state.regions.causality import change_timestamps, is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.regions.setting_requests import Setting, bucket_setting_of
 from rucket.state.rows import (
@@ -305,7 +305,10 @@ def _kept_by_lock(snapshot: Snapshot, command: MergeRemoval | MergeVersion) -> l
     if found is None or not has_locks(found[0]):
         return []
     if isinstance(command, MergeVersion):
-        is_kept = is_newer(command.metadata, found[0])
+        # The merge may have withdrawn the ACL because of a delete marker that was never sent.
+        ours, theirs = (change_timestamps(it).get("acl", 0) for it in (found[0], command.metadata))
+        is_withdrawn = ours > theirs and name_of(found[0]) == name_of(command.metadata)
+        is_kept = is_withdrawn or is_newer(command.metadata, found[0])
     else:
         is_kept = defeats_deletion(snapshot, command.bucket_name, command.key, found[0])
     return [name_of(found[0])] if is_kept else []

@@ -221,7 +221,7 @@ def conflicts(
         "written in": "region",
         "at": lambda version: format_time(version["written_ms"]),
         "bytes": lambda version: f"{version['size_bytes']:,}",
-        "kept as": lambda version: "hidden" if version["is_hidden"] else "a version",
+        "kept as": _kept_as,
         "id": "id",
     }
     print_table(versions, columns)
@@ -231,6 +231,12 @@ def conflicts(
                 f"Object Lock kept version {version['id']} in bucket {version['bucket']}, which a "
                 "region had deleted or overwritten without having seen the lock"
             )
+
+
+def _kept_as(version: dict[str, Any]) -> str:
+    if version.get("is_preserved"):
+        return "hidden until erased"
+    return "hidden" if version["is_hidden"] else "a version"
 
 
 def _describe_setting_conflict(conflict: dict[str, Any]) -> str:

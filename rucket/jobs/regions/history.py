@@ -25,6 +25,7 @@ from rucket.state.rows import (
     key_of_upload_row,
     prefix_end,
 )
+from rucket.state.versions.late_versioning import is_preserved
 from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
@@ -110,8 +111,9 @@ async def expire_history(
     overdue_hlc = (now_ms - notes.TOMBSTONE_MS_MIN) << 16
 
     def expired_conflict_hlc(value: bytes) -> int | None:
-        noted_hlc = CONFLICT.decode(value).noted_hlc
-        return noted_hlc if noted_hlc < conflict_cutoff_hlc else None
+        conflict = CONFLICT.decode(value)
+        is_expired = conflict.noted_hlc < conflict_cutoff_hlc and not is_preserved(conflict)
+        return conflict.noted_hlc if is_expired else None
 
     def expired_tombstone_hlc(value: bytes) -> int | None:
         tombstone = TOMBSTONE.decode(value)

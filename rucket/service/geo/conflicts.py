@@ -1,7 +1,7 @@
 """Lists and restores conflicts, which are versions that lost to a concurrent write in another
 region.
 
-Conflicts expire after a retention period.
+Conflicts expire after a retention period, unless versioning has preserved them.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from rucket.state.regions.registers import (
     recorded_changes,
     registers_of,
 )
+from rucket.state.versions.late_versioning import is_preserved
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.tombstones import (
     conflicts_of,
@@ -53,6 +54,8 @@ class ConflictView(msgspec.Struct, frozen=True):
             regular version of the key.
         is_kept_by_lock: Whether another region deleted or overwrote the version without having seen
             its Object Lock, so that the version was kept.
+        is_preserved: Whether the hidden version never expires, because another region replaced it
+            without knowing that versioning was enabled.
     """
 
     bucket: str
@@ -64,6 +67,7 @@ class ConflictView(msgspec.Struct, frozen=True):
     etag: str
     is_hidden: bool
     is_kept_by_lock: bool = False
+    is_preserved: bool = False
 
 
 class RenamedBucket(msgspec.Struct, frozen=True):
@@ -128,6 +132,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
                 metadata.etag,
                 conflict.is_hidden,
                 is_kept_by_lock=conflict.winner == version,
+                is_preserved=is_preserved(conflict),
             )
         )
     renamed = tuple(RenamedBucket(name, register.detail) for name, register in clashes)

@@ -4,6 +4,9 @@ A merged bucket shows the last value of each setting. If one of its live incarna
 value, the setting is *suspended*: a request must pass the access settings of every incarnation, and
 neither lifecycle nor replication rules run. Storing the setting again gives all incarnations the
 same value.
+
+An incarnation whose last settings may have been forgotten counts as having no rules, and a policy
+that denies everything. The owner can always replace or delete a policy.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from rucket.model.buckets.suspensions import (
 from rucket.ports.index import Table
 from rucket.state.access.access_effects import ORDERED_DOCUMENTS, revokes_document
 from rucket.state.buckets.bucket_scan import buckets_with
-from rucket.state.buckets.incarnations import live_incarnations
+from rucket.state.buckets.incarnations import forgotten_until_hlc, live_incarnations
 from rucket.state.rows import BUCKET, find_bucket
 
 if TYPE_CHECKING:
@@ -36,6 +39,12 @@ _RULES: Final = (LIFECYCLE, REPLICATION)
 """The documents that delete or copy objects without a request."""
 
 _SUSPENDABLE: Final = (*ORDERED_DOCUMENTS, *_RULES)
+
+_DENY_ALL: Final = (
+    b'{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:*",'
+    b'"Resource":"arn:aws:s3:::*"}]}'
+)
+_FORGOTTEN: Final[dict[str, bytes | None]] = {POLICY: _DENY_ALL, **dict.fromkeys(_RULES)}
 
 
 class SuspendedSetting(NamedTuple):
@@ -103,6 +112,12 @@ def _suspension(state: BucketState) -> Suspension:
     states: list[dict[str, bytes | None]] = []
     for each in live:
         documents = {name: each.settings.get(name, (0, None))[1] for name in names}
+        if until_hlc := forgotten_until_hlc(each, state):
+            documents |= {
+                name: document
+                for name, document in _FORGOTTEN.items()
+                if each.settings.get(name, (0, None))[0] <= until_hlc
+            }
         stricter = {name: it for name, it in documents.items() if _may_loosen(bucket, name, it)}
         if stricter and stricter not in states:
             states.append(stricter)

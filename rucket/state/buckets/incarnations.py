@@ -102,6 +102,19 @@ def live_incarnations(state: BucketState) -> Incarnations:
     return tuple(each for each in incarnations_of(state) if is_live(each, state))
 
 
+def forgotten_until_hlc(incarnation: Incarnation, state: BucketState) -> int:
+    """Returns the time up to which changes to a live incarnation may have been dropped, or 0.
+
+    Only the last ended incarnations are kept, so an older one returns with the settings of a
+    region that may have missed its last changes.
+    """
+    deleted = [
+        it for it in state.incarnations if it.created_hlc <= state.removed.get(it.owner_id, 0)
+    ]
+    is_forgotten = incarnation in deleted[:-ENDED_INCARNATIONS_MAX]
+    return state.removed[incarnation.owner_id] if is_forgotten else 0
+
+
 def _implicit_incarnation(state: BucketState) -> Incarnation:
     bucket = state.bucket
     assert bucket is not None, "the bucket must exist"

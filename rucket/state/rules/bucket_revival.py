@@ -21,6 +21,7 @@ from rucket.state.rules.bucket_merging import has_ended_incarnation, is_merge_ne
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.placement import placement_group
 from rucket.state.versions.references import may_be_referenced
+from rucket.state.versions.tombstone_merging import deletion_in_bucket_of
 from rucket.state.versions.tombstones import (
     find_any_tombstone,
     find_conflict,
@@ -53,9 +54,10 @@ def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: Object
     if loses_name(snapshot, state):
         return False
     name = NULL_VERSION if new.is_null_version else name_of(new)
-    tombstone = find_any_tombstone(snapshot, state.name, key, name)
+    stored = find_any_tombstone(snapshot, state.name, key, name)
+    tombstone = None if stored is None else deletion_in_bucket_of(snapshot, stored, theirs.owner_id)
     conflict = find_conflict(snapshot, state.name, key, name_of(new))
-    if tombstone and tombstone.owner_id in ("", theirs.owner_id) and tombstone.hlc >= new.hlc:
+    if tombstone is not None and tombstone.hlc >= new.hlc:
         if is_deleted_by(snapshot, new, tombstone):
             return False
     elif conflict is not None and (conflict.is_hidden or not checks_removals(snapshot)):

@@ -70,6 +70,7 @@ from rucket.state.versions.version_removal import (
     revise_version,
     write_newest,
 )
+from rucket.state.versions.withdrawn_acls import with_lost_acl
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Move, VersionName
@@ -185,6 +186,8 @@ def add_causal_history(
     metadata = with_causal_history(command.region, metadata, current[0] if current else None)
     if command.region and metadata.is_null_version and statistics.versioning:
         metadata = with_known_suspension(transaction, command.bucket_name, metadata)
+    if current is not None:
+        metadata = with_lost_acl(transaction, metadata, current[0])
     replaced = None if metadata.is_delete_marker else current or newest
     return metadata if replaced is None else as_replacement(transaction, metadata, replaced[0])
 
@@ -456,6 +459,7 @@ def rename_object(
             command.region, metadata, None if replaced is None else replaced[0]
         )
         if replaced is not None:
+            metadata = with_lost_acl(transaction, metadata, replaced[0])
             metadata = as_replacement(transaction, metadata, replaced[0])
         location = command.bucket_name, command.source_key
         move = move_of_rename(command, hlc)

@@ -67,6 +67,7 @@ from rucket.state.versions.tombstone_merging import BLIND, as_last_changed
 from rucket.state.versions.tombstones import (
     applies_to_bucket,
     defeats_deletion,
+    deletion_in_bucket,
     find_conflict,
     find_tombstone,
     is_deleted_by,
@@ -77,8 +78,11 @@ from rucket.state.versions.tombstones import (
     record_survival,
 )
 from rucket.state.versions.version_removal import Merge, checks_removals, revise_version
+from rucket.state.versions.withdrawn_acls import lost_acl_hlc, without_withdrawn_acl
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.model.records import Conflict, ObjectMetadata, Retention, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeRemoval, MergeVersion
@@ -104,8 +108,10 @@ def merge_version(
         return Conflicted()
     location = Location(command.bucket_id, command.bucket_name, command.key)
     need = merge_need_of(transaction, location, new, is_hidden=command.winner is not None)
+    rivals = _rivals_of(transaction, location, new)
     if need is MergeNeed.CHANGES:
         _merge_attributes(transaction, location, new, removal)
+        _update_survivor(transaction, location, rivals)
     if need is not MergeNeed.ALL:
         return Committed(hlc, version_id=new.version_id, existed=True)
     if not may_be_referenced(command.content, transaction, is_shared=bool(command.upload_id)):
@@ -122,6 +128,7 @@ def merge_version(
         hide(transaction, location, (new, command.content), command.winner, removal)
         if has_locks(new) or command.winner.hlc < new.hlc:
             uncover(transaction, location, removal)
+    _update_survivor(transaction, location, rivals)
     return Committed(
         hlc,
         version_id=new.version_id,
@@ -274,11 +281,16 @@ def merge_removal(
     if command.tombstone.hlc >= hlc:
         return Conflicted()
     received = msgspec.structs.replace(command.tombstone, noted_hlc=hlc)
-    if not applies_to_bucket(transaction, command.bucket_name, received):
+    is_foreign = not applies_to_bucket(transaction, command.bucket_name, received)
+    if is_foreign:
         keep_foreign_tombstone(transaction, *location.by_name, command.version, received)
-        return Committed(hlc, existed=True)
+        if (former := deletion_in_bucket(transaction, command.bucket_name, received)) is None:
+            return Committed(hlc, existed=True)
+        received = former
     known = find_tombstone(transaction, *location.by_name, command.version)
     tombstone = merge_tombstone(transaction, location.by_name, command.version, known, received)
+    if tombstone is None and is_foreign:
+        tombstone = known  # The foreign tombstone has just been stored.
     if tombstone is None:
         return Committed(hlc, existed=True)
     found, is_null = None, command.version == NULL_VERSION
@@ -307,10 +319,8 @@ def _delete(
     """Applies a tombstone to the version that it covers. Returns False if a lock defeats it."""
     metadata, content = version
     if revise_version(transaction, location.by_id, version, None, tombstone) is not None:
-        metadata = _with_last_changes(transaction, metadata, tombstone)
-        if metadata != version[0]:
-            revise_version(transaction, location.by_id, version, metadata, Merge())
         record_survival(transaction, location.by_name, metadata, removal.hlc)
+        _update_survivor(transaction, location, [metadata])
         return False
     if is_null:
         keep_if_needed(transaction, location, version, tombstone, removal.hlc)
@@ -320,14 +330,36 @@ def _delete(
     return True
 
 
-def _with_last_changes(
-    snapshot: Snapshot, survivor: ObjectMetadata, tombstone: Tombstone
-) -> ObjectMetadata:
-    """Adds the changes that only the deleting region had to a version that a lock has kept."""
-    deleted = as_last_changed(survivor, tombstone)
-    if deleted is None or cluster_version(snapshot) < GUARANTEES_VERSION:
-        return survivor
-    return merged_attributes(snapshot, survivor, deleted)
+def _rivals_of(snapshot: Snapshot, location: Location, new: ObjectMetadata) -> list[ObjectMetadata]:
+    """Returns a remote version and the version in its place, if a lock may decide between them."""
+    if not (has_locks(new) or (new.is_null_version and lost_acl_hlc(new))):
+        return []
+    found = find_version(snapshot, *location.by_id, NULL_VERSION) if new.is_null_version else None
+    return [new] if found is None else [new, found[0]]
+
+
+def _update_survivor(
+    transaction: Transaction, location: Location, rivals: Sequence[ObjectMetadata]
+) -> None:
+    """Applies the changes that only another region had to a version that a lock has kept.
+
+    `rivals` are the versions that have competed for one place, and may include the survivor.
+    """
+    if not rivals or cluster_version(transaction) < GUARANTEES_VERSION:
+        return
+    name = NULL_VERSION if rivals[0].is_null_version else name_of(rivals[0])
+    found = find_version(transaction, *location.by_id, name)
+    if found is None or not has_locks(found[0]):
+        return
+    survivor, tombstone = found[0], find_tombstone(transaction, *location.by_name, name)
+    if tombstone is not None:
+        if (deleted := as_last_changed(survivor, tombstone)) is not None:
+            survivor = merged_attributes(transaction, survivor, deleted)
+        survivor = without_withdrawn_acl(transaction, survivor, tombstone)
+    for rival in rivals:
+        survivor = without_withdrawn_acl(transaction, survivor, rival)
+    if survivor != found[0]:
+        revise_version(transaction, location.by_id, found, survivor, Merge())
 
 
 def merged_attributes(

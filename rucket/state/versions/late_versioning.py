@@ -6,6 +6,7 @@ would have had with versioning:
 - The region that enabled versioning or Object Lock *preserves* the null versions that it held at
   that time. It keeps such a version as a hidden conflict, marks it, and sends it to all regions.
   Only that region knows what it held, so data that had already been deleted there does not return.
+  Unlike other conflicts, a preserved version never expires.
 - The deletion of a key becomes a null delete marker if the key has an older version with an ID.
   Every region derives the same marker from the tombstone, and sends it to all regions.
 """
@@ -49,6 +50,7 @@ from rucket.state.versions.tombstone_merging import UNVERSIONED, regions_seen_by
 from rucket.state.versions.tombstones import find_tombstone, history_key
 
 if TYPE_CHECKING:
+    from rucket.model.records import Conflict
     from rucket.ports.index import Snapshot, Transaction
 
 PRESERVED: Final = "/preserved"
@@ -101,6 +103,11 @@ def preserved_from(
     else:
         is_unaware = version_vector_of(change).get(_SUSPENDED, 0) < protection.hlc
     return with_change_timestamps(old, [PRESERVED], hlc) if is_unaware else None
+
+
+def is_preserved(conflict: Conflict) -> bool:
+    """Returns whether a conflict holds a preserved version, which only an operator can erase."""
+    return conflict.is_hidden and PRESERVED in change_timestamps(conflict.metadata)
 
 
 def preserved_here(

@@ -26,6 +26,7 @@ from rucket.state.versions.tombstones import (
     record_survival,
 )
 from rucket.state.versions.version_removal import Displacement, checks_removals, revise_version
+from rucket.state.versions.withdrawn_acls import without_withdrawn_acl
 
 if TYPE_CHECKING:
     from rucket.model.records import Conflict, ObjectMetadata, VersionName
@@ -67,23 +68,25 @@ def contest(transaction: Transaction, location: Location, new: Version, removal:
 
     The version must already hold references to its blobs.
     """
-    if is_deleted_by(transaction, new[0], find_tombstone(transaction, *location.by_name)):
-        hide(transaction, location, new, NULL_VERSION, removal)
+    tombstone = find_tombstone(transaction, *location.by_name)
+    if tombstone is not None and is_deleted_by(transaction, new[0], tombstone):
+        loser = without_withdrawn_acl(transaction, new[0], tombstone), new[1]
+        hide(transaction, location, loser, NULL_VERSION, removal)
         return False
     old = find_version(transaction, *location.by_id, NULL_VERSION)
     if old is None:
         return True
     if outranks(transaction, old[0], new[0]):
-        hide(transaction, location, new, name_of(old[0]), removal)
+        loser = without_withdrawn_acl(transaction, new[0], old[0]), new[1]
+        hide(transaction, location, loser, name_of(old[0]), removal)
         if is_newer(new[0], old[0]):
             record_survival(transaction, location.by_name, old[0], removal.hlc)
         return False
     is_lock_win = is_newer(old[0], new[0])
     is_locked = has_locks(old[0]) and checks_removals(transaction)
-    if is_lock_win or is_locked:
-        keep_hidden(transaction, location, old, name_of(new[0]), removal.hlc)
-    else:
-        keep_if_needed(transaction, location, old, new[0], removal.hlc)
+    keep_if_needed(
+        transaction, location, old, new[0], removal.hlc, is_needed=is_lock_win or is_locked
+    )
     if is_lock_win:
         record_survival(transaction, location.by_name, new[0], removal.hlc)
     displace(transaction, location, old, removal)
@@ -126,12 +129,18 @@ def keep_if_needed(
     old: Version,
     change: ObjectMetadata | Tombstone,
     hlc: int,
+    *,
+    is_needed: bool = False,
 ) -> None:
-    """Saves a null version that a change replaces, unless its writer meant to destroy it."""
+    """Saves a null version that a change replaces, unless its writer meant to destroy it.
+
+    With `is_needed`, the version is saved in any case.
+    """
     winner = NULL_VERSION if isinstance(change, Tombstone) else name_of(change)
     preserved = preserved_from(transaction, location.bucket_name, old[0], change, hlc)
-    if preserved is not None or not had_seen(change, old[0]):
-        keep_hidden(transaction, location, (preserved or old[0], old[1]), winner, hlc)
+    if is_needed or preserved is not None or not had_seen(change, old[0]):
+        kept = without_withdrawn_acl(transaction, preserved or old[0], change)
+        keep_hidden(transaction, location, (kept, old[1]), winner, hlc)
 
 
 def should_reappear(snapshot: Snapshot, location: Location, conflict: Conflict) -> bool:

@@ -12,14 +12,15 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rucket.model.feature_versions import GUARANTEES_VERSION
-from rucket.model.records import LastChanges, VersionHistory
+from rucket.model.hlc import physical_ms_of
+from rucket.model.records import LastChanges, Tombstone, VersionHistory
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.causality import change_timestamps
-from rucket.state.versions.lock_history import merged_tombstones
+from rucket.state.versions.lock_history import LockHistory, merged_tombstones, with_terms
 from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata, Tombstone
+    from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
 
 BLIND: Final = "/blind"
@@ -27,6 +28,12 @@ BLIND: Final = "/blind"
 
 UNVERSIONED: Final = "/unversioned"
 """The timestamp of the last deletion of the key by a region in which the bucket was unversioned."""
+
+LOST_ACL: Final = "/lost-acl"
+"""See `rucket.state.versions.withdrawn_acls`. Null versions can have this entry too."""
+
+_FORMER_OWNER: Final = "/owner/"
+"""With an owner's ID, the timestamp of the key's deletion in that owner's bucket of this name."""
 
 _CARRIED_ATTRIBUTES: Final[tuple[str, ...]] = ("acl", "tags")
 
@@ -37,9 +44,43 @@ def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tom
     if known is None or cluster_version(snapshot) < GUARANTEES_VERSION:
         return merged
     seen = dict(merged.seen)
-    if unversioned_hlc := max(each.seen.get(UNVERSIONED, 0) for each in (known, new)):
-        seen[UNVERSIONED] = unversioned_hlc
+    for name in (UNVERSIONED, LOST_ACL, *sorted(_former_owners(known) | _former_owners(new))):
+        if hlc := max(each.seen.get(name, 0) for each in (known, new)):
+            seen[name] = hlc
     return replace(merged, seen=seen, last_changes=_latest(known.last_changes, new.last_changes))
+
+
+def with_former_owners(tombstone: Tombstone, stored: Tombstone | None) -> Tombstone:
+    """Returns a local tombstone that also has the deletions in other owners' buckets of this name.
+
+    A key has one row for its null version. Without these deletions, a region that still has such a
+    bucket would bring back the deleted object, together with the bucket and its grants.
+    """
+    if stored is None:
+        return tombstone
+    owners = _former_owners(stored)
+    if stored.owner_id not in ("", tombstone.owner_id):
+        owners[_FORMER_OWNER + stored.owner_id] = stored.hlc
+    return replace(tombstone, seen=tombstone.seen | owners) if owners else tombstone
+
+
+def deletion_in_bucket_of(
+    snapshot: Snapshot, tombstone: Tombstone, owner_id: str
+) -> Tombstone | None:
+    """Returns the deletion that a tombstone stands for in an owner's bucket, if any."""
+    if tombstone.owner_id in ("", owner_id):
+        return tombstone
+    hlc = tombstone.seen.get(_FORMER_OWNER + owner_id)
+    if hlc is None or cluster_version(snapshot) < GUARANTEES_VERSION:
+        return None
+    # What the deletion had seen is unknown. It therefore only hides a version, yields to every lock
+    # and to late versioning, and derives no delete marker.
+    former = Tombstone(hlc, "", {UNVERSIONED: hlc - 1}, tombstone.noted_hlc, owner_id)
+    return with_terms(former, LockHistory(), physical_ms_of(hlc))
+
+
+def _former_owners(tombstone: Tombstone) -> dict[str, int]:
+    return {name: hlc for name, hlc in tombstone.seen.items() if name.startswith(_FORMER_OWNER)}
 
 
 def with_earlier_knowledge(tombstone: Tombstone, known: Tombstone | None) -> Tombstone:

@@ -40,8 +40,10 @@ from rucket.state.versions.lock_history import may_have_locks, with_terms
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.tombstone_merging import (
     combined,
+    deletion_in_bucket_of,
     last_changes_of,
     with_earlier_knowledge,
+    with_former_owners,
 )
 from rucket.state.versions.version_removal import (
     Overwrite,
@@ -49,6 +51,7 @@ from rucket.state.versions.version_removal import (
     lifted_locks,
     lock_refusal,
 )
+from rucket.state.versions.withdrawn_acls import lost_acl_mark
 
 if TYPE_CHECKING:
     from rucket.model.records import Move, ObjectMetadata, Tombstone
@@ -94,11 +97,17 @@ def find_tombstone(
 ) -> Tombstone | None:
     """Returns the tombstone of a version, or None if the version was not deleted."""
     tombstone = find_any_tombstone(snapshot, bucket_name, key, version)
-    return (
-        tombstone
-        if tombstone is not None and applies_to_bucket(snapshot, bucket_name, tombstone)
-        else None
-    )
+    return None if tombstone is None else deletion_in_bucket(snapshot, bucket_name, tombstone)
+
+
+def deletion_in_bucket(
+    snapshot: Snapshot, bucket_name: str, tombstone: Tombstone
+) -> Tombstone | None:
+    """Returns the deletion that a tombstone stands for in the bucket that now has this name."""
+    bucket = find_bucket(snapshot, bucket_name)
+    if bucket is None:
+        return tombstone
+    return deletion_in_bucket_of(snapshot, tombstone, bucket.owner_id)
 
 
 def is_deleted_by(snapshot: Snapshot, version: ObjectMetadata, tombstone: Tombstone | None) -> bool:
@@ -142,7 +151,8 @@ def record_deletion(
         return
     checked = with_terms(tombstone, lifted_locks(removed, grounds), grounds.now_ms)
     if (last_changes := last_changes_of(removed)) is not None:
-        checked = msgspec.structs.replace(checked, last_changes=last_changes)
+        seen = checked.seen | lost_acl_mark(transaction, removed)
+        checked = msgspec.structs.replace(checked, seen=seen, last_changes=last_changes)
     put_local_tombstone(transaction, location, name, checked)
 
 
@@ -150,7 +160,10 @@ def put_local_tombstone(
     transaction: Transaction, location: tuple[str, str], name: VersionName, tombstone: Tombstone
 ) -> None:
     """Combines the tombstone of a local deletion with the stored one. Needs cluster version 7."""
-    known = find_tombstone(transaction, *location, name)
+    stored = find_any_tombstone(transaction, *location, name)
+    known = None if stored is None else deletion_in_bucket(transaction, location[0], stored)
+    if cluster_version(transaction) >= GUARANTEES_VERSION:
+        tombstone = with_former_owners(tombstone, stored)
     if known is not None:
         new = tombstone
         if known.move is not None:

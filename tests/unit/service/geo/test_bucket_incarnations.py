@@ -46,8 +46,9 @@ from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
 from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.jobs.regions.restrictions.lanes import OWNER, acl, connected, deliver_all, public
-from tests.unit.service.geo.merge_laws import capture, merge, single_changes
+from tests.unit.service.geo.merge_laws import capture, merge, replicated_state, single_changes
 from tests.unit.service.replicating_sites import settle
+from tests.unit.service.site_buckets import SiteBucket
 
 PUBLIC = public("", bucket="met")
 BLOCK = encode_configuration(documents.PublicAccessBlock(*[True] * 4))
@@ -365,6 +366,51 @@ async def test_few_deleted_buckets_are_remembered(sites):
     assert len(bucket_state(eu.site.index, "met").incarnations) == ENDED_INCARNATIONS_MAX
 
 
+async def returned_after(sites, deletion_count, order=1):
+    """Region us writes to a bucket that eu has restricted, and then deleted several times."""
+    regions = eu, us, _ = await connected(sites, "eu", "us", "ap")
+    await eu.create("met")
+    await eu.configure(POLICY, PUBLIC, "met")
+    await eu.configure(LIFECYCLE, b"rules", "met")
+    await deliver_all(*regions)
+    await eu.configure(POLICY, policy(statement("Deny", "met/*", Principal="*")), "met")
+    await eu.configure(LIFECYCLE, None, "met")
+    await remove_bucket(eu)
+    for _ in range(deletion_count - 1):
+        await eu.create("met")
+        await eu.configure(POLICY, PUBLIC, "met")
+        await remove_bucket(eu)
+    await us.put("private", "met")
+    await settle(*[eu.site, us.site][::order])
+    await deliver_all(*regions)
+    return regions
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("deletion_count", [ENDED_INCARNATIONS_MAX, ENDED_INCARNATIONS_MAX + 1])
+async def test_a_forgotten_bucket_returns_without_grants_and_rules(sites, deletion_count, order):
+    regions = await returned_after(sites, deletion_count, order)
+
+    assert exposing(regions) == []
+    for region in regions:
+        assert not region.allows("private", user(statement("Allow", "*")), "met")
+        assert active_lifecycle(region.bucket("met")) is None
+
+
+async def test_the_owner_can_open_a_forgotten_bucket_again(sites):
+    regions = eu, _, _ = await returned_after(sites, ENDED_INCARNATIONS_MAX + 1)
+    assert suspended(eu) == [("met", LIFECYCLE), ("met", POLICY)]
+    assert eu.allows("", ROOT, "met", "s3:DeleteBucketPolicy")
+
+    await delete_configuration(eu.site.gateway, eu.bucket("met"), POLICY)
+    await put_configuration(eu.site.gateway, eu.bucket("met"), LIFECYCLE, b"rules")
+    await deliver_all(*regions)
+
+    for region in regions:
+        assert suspended(region) == []
+        assert region.allows("private", ROOT, "met")
+
+
 @pytest.mark.parametrize("history", ["created", "recreated", "restored"])
 @pytest.mark.parametrize("order", [1, -1])
 @pytest.mark.parametrize("old", [0, 1])
@@ -444,6 +490,46 @@ async def test_an_earlier_change_does_not_carry_the_deletion_of_a_bucket(sites):
     await settle(eu.site, us.site)
 
     assert [each.bucket().owner_id for each in (eu, us)] == ["another owner"] * 2
+
+
+@pytest.mark.parametrize("path", [by_stream, by_full_sync])
+@pytest.mark.parametrize("is_deleter_first", [False, True])
+@pytest.mark.parametrize("repeat_count", [1, 2])
+async def test_another_accounts_deletion_does_not_bring_back_a_deleted_object(
+    sites, repeat_count, is_deleter_first, path
+):
+    eu, us, _ = await emptied_and_taken(sites)
+    for _ in range(repeat_count):
+        await eu.put("secret")
+        await eu.delete("secret")
+
+    await path(*[us, eu][:: -1 if is_deleter_first else 1])
+    await settle(eu.site, us.site)
+
+    for region in (eu, us):
+        assert region.bucket().owner_id == "another owner"
+        assert find_version(region.site.index, region.bucket().bucket_id, "secret", None) is None
+    assert replicated_state(eu.site) == replicated_state(us.site)
+
+
+@pytest.mark.parametrize("change", ["overwrite", "lock"])
+async def test_another_accounts_deletion_destroys_no_unseen_change(sites, change):
+    eu, us = await connected(sites, "eu", "us")
+    if change == "lock":
+        await SiteBucket(us.site).enable_lock()
+        await us.change("secret", legal_hold=True)
+    await eu.delete("secret")
+    await remove_bucket(eu, "bucket")
+    if change == "overwrite":
+        await us.put("secret")
+    kept = name_of(us.version("secret"))
+    await eu.site.commit(commands.CreateBucket, "bucket", "another owner", "", "eu")
+    await eu.put("secret")
+    await eu.delete("secret")
+
+    await settle(eu.site, us.site)
+
+    assert [name_of(each.version("secret")) for each in (eu, us)] == [kept] * 2
 
 
 async def test_a_request_does_not_carry_the_deletion_of_a_bucket(sites):

@@ -5,9 +5,13 @@ from itertools import permutations
 
 import pytest
 
+from rucket.jobs.regions.history import expire_history
+from rucket.model.messages.conflict_messages import ErasureRequest
 from rucket.model.records import NULL_VERSION
 from rucket.service.geo.comparison.notes import record_purge
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
+from rucket.service.geo.recovery.old_state import OldStateGuard
+from rucket.service.geo.requests.conflict_erasure import erase_page
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
 
@@ -121,3 +125,124 @@ async def test_a_version_that_a_lock_brings_back_has_its_last_changes(sites, is_
     found = [each.find(version) for each in (eu, us, ap)]
     expected = True, {"only": "here"}, b"private"
     assert [(each.legal_hold, each.tags, each.acl) for each in found] == [expected] * 3
+
+
+async def locked_and_replaced(sites, versioning, changes):
+    """Region eu locks a public original, while us makes it private and then replaces it."""
+    buckets = eu, us, _ = [SiteBucket(await sites.add(name)) for name in ("eu", "us", "ap")]
+    await eu.create(versioning)
+    original = await eu.put(acl=b"public")
+    await settle(*sites.all)
+    await eu.enable_lock()
+    await eu.change(original, legal_hold=True)
+    await us.change(original, acl=b"private")
+    for change in changes:
+        if change == "share":
+            await us.change(us.current(), acl=b"shared")
+        else:
+            await getattr(us, change)()
+    return buckets, original
+
+
+REPLACEMENTS = [
+    ["put"],
+    ["delete"],
+    ["put", "put"],
+    ["put", "delete"],
+    ["delete", "put", "share", "delete"],
+]
+
+
+@pytest.mark.parametrize("order", ORDERS)
+@pytest.mark.parametrize("versioning", ["", "Suspended"])
+@pytest.mark.parametrize("changes", REPLACEMENTS, ids="-".join)
+async def test_a_lock_does_not_bring_back_a_withdrawn_acl(sites, changes, versioning, order):
+    buckets, original = await locked_and_replaced(sites, versioning, changes)
+
+    await settle_in(order, buckets)
+
+    assert {each.find(original).acl for each in buckets} in ({None}, {b"private"})
+
+
+@pytest.mark.parametrize("changes", REPLACEMENTS, ids="-".join)
+async def test_a_withdrawn_acl_never_returns_to_the_region_that_withdrew_it(sites, changes):
+    (eu, us, _), original = await locked_and_replaced(sites, "", changes)
+
+    await eu.site.sync_fully(us.site)
+
+    assert us.find(original).acl in (None, b"private")
+
+
+async def test_a_lock_brings_back_an_acl_that_both_regions_had(sites):
+    (eu, us, ap), original = await three_regions(sites)
+    await us.change(original, acl=b"shared")
+    await settle(*sites.all)
+    await eu.enable_lock()
+    await eu.change(original, legal_hold=True)
+    await us.put()
+
+    await settle(*sites.all)
+
+    assert [each.find(original).acl for each in (eu, us, ap)] == [b"shared"] * 3
+
+
+async def test_a_restored_original_lacks_a_withdrawn_acl(sites):
+    (eu, us, _), original = await three_regions(sites)
+    await us.change(original, acl=b"public")
+    await settle(*sites.all)
+    await eu.set_versioning("Enabled")
+    await us.change(original, acl=b"private")
+    await us.put()
+    await settle(*sites.all)
+
+    (conflict,) = list_conflicts(eu.site.gateway, "bucket", "").versions
+    await restore_conflict(eu.site.gateway, "bucket", "key", conflict.id)
+
+    assert eu.find(eu.current()).acl is None
+
+
+async def expire_conflicts(sites):
+    sites.clock.now_ms += 1000
+    for site in sites.all:
+        await expire_history(site.gateway, OldStateGuard(site.gateway), conflict_ms=0)
+
+
+@pytest.mark.parametrize("change", ["put", "delete"])
+async def test_a_preserved_original_stays_until_it_is_erased(sites, change):
+    (eu, us, ap), original = await three_regions(sites)
+    await eu.set_versioning("Enabled")
+    await getattr(us, change)()
+    await settle(*sites.all)
+
+    await expire_conflicts(sites)
+
+    assert [each.hidden() for each in (eu, us, ap)] == [[original]] * 3
+    assert list_conflicts(us.site.gateway, "bucket", "").versions[0].is_preserved
+    await erase_page(us.site.gateway, ErasureRequest("bucket", "", b"", is_preview=False))
+    assert us.hidden() == []
+
+
+async def test_an_original_that_loses_to_a_lock_is_preserved(sites):
+    (eu, us, ap), locked = await three_regions(sites)
+    original = await eu.put()
+    await eu.set_versioning("Enabled")
+    await us.enable_lock()
+    await us.change(locked, legal_hold=True)
+    await us.site.send(eu.site)
+    await settle(*sites.all)
+
+    await expire_conflicts(sites)
+
+    assert [each.hidden() for each in (eu, us, ap)] == [[original]] * 3
+
+
+async def test_other_conflicts_expire(sites):
+    (eu, us, ap), _ = await three_regions(sites)
+    await eu.put()
+    await us.put()
+    await settle(*sites.all)
+    assert eu.hidden()
+
+    await expire_conflicts(sites)
+
+    assert [each.hidden() for each in (eu, us, ap)] == [[]] * 3

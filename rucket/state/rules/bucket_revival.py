@@ -54,8 +54,8 @@ def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: Object
     if loses_name(snapshot, state):
         return False
     name = NULL_VERSION if new.is_null_version else name_of(new)
-    stored = find_any_tombstone(snapshot, state.name, key, name)
-    tombstone = None if stored is None else deletion_in_bucket_of(snapshot, stored, theirs.owner_id)
+    row = find_any_tombstone(snapshot, state.name, key, name)
+    tombstone = None if row is None else deletion_in_bucket_of(snapshot, row, theirs.owner_id)
     conflict = find_conflict(snapshot, state.name, key, name_of(new))
     if tombstone is not None and tombstone.hlc >= new.hlc:
         if is_deleted_by(snapshot, new, tombstone):

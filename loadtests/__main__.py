@@ -47,6 +47,7 @@ from loadtests.presentation import (
 )
 from loadtests.tunnel import LOOPBACK
 from loadtests.verdict import judge
+from rucket_platform.clients.pacing import Pacer
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
@@ -61,6 +62,7 @@ from rucket_platform.tools.progress import Progress
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from loadtests.execution import LoadTest
     from loadtests.outcome import Outcome
     from loadtests.verdict import Judgment
     from loadtests.worker_processes import Placement
@@ -78,7 +80,7 @@ def _run(options: argparse.Namespace) -> int:
     check_folder(options.report, (options.thresholds, options.users))
     with ExitStack() as stack:
         manifest = stack.enter_context(new_manifest(options.keep)) if options.keep else None
-        target = stack.enter_context(_target(options, test.workload.bucket or None, progress))
+        target = stack.enter_context(_target(options, test, progress))
         _announce_master(test.placement, progress)
         try:
             outcome = stack.enter_context(executed(test, target, progress, manifest))
@@ -108,7 +110,7 @@ def _run(options: argparse.Namespace) -> int:
 def _report(outcome: Outcome, folder: Path, target: Target, progress: Progress) -> ExitCode:
     # Print the result first, in case writing the report fails.
     print(table_text(operations_table(outcome)))
-    if len(target.endpoints) > 1:
+    if len(target.endpoints) > 1 or len(outcome.recording.by_endpoint) > 1:
         print(table_text(endpoints_table(outcome)))
     print(generator_cost(outcome))
     exit_code = _print_judgment(judge(outcome))
@@ -118,21 +120,30 @@ def _report(outcome: Outcome, folder: Path, target: Target, progress: Progress) 
 
 
 @contextmanager
-def _target(
-    options: argparse.Namespace, bucket: str | None, progress: Progress
-) -> Iterator[Target]:
+def _target(options: argparse.Namespace, test: LoadTest, progress: Progress) -> Iterator[Target]:
     """Select the target. Unlike the other harnesses, this one accepts several endpoints."""
     urls = [None] if options.endpoint is None else map(str.strip, options.endpoint.split(","))
+    bucket, prefix = test.workload.bucket or None, test.workload.prefix
+    pacer = Pacer(test.rate_max) if test.rate_max else None
     with ExitStack() as stack:
         targets = []
         for url in urls:
             single = argparse.Namespace(**vars(options) | {"endpoint": url})
             settings = {"logging": {"log_requests": False}}
-            selected = selected_target(single, progress, settings=settings, bucket=bucket)
+            selected = selected_target(
+                single, progress, settings=settings, bucket=bucket, prefix=prefix, pacer=pacer
+            )
             targets.append(stack.enter_context(selected))
         endpoints = dict.fromkeys(url for target in targets for url in target.endpoints)
         authority = next((target.authority for target in targets if target.authority), None)
-        yield replace(targets[0], endpoints=tuple(endpoints), authority=authority)
+        # A store that accepts paths on only some endpoints still needs virtual hosts on the others.
+        is_virtual = any(target.addressing_style == "virtual" for target in targets)
+        yield replace(
+            targets[0],
+            endpoints=tuple(endpoints),
+            authority=authority,
+            addressing_style="virtual" if is_virtual else "path",
+        )
 
 
 def _announce_master(placement: Placement, progress: Progress) -> None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import secrets
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from loadtests.errors import LoadTestError, NotSupportedError
 from loadtests.workload import CONTENDED, LOCKED, VERSIONED
-from rucket_platform.clients.s3 import bucket_location, s3_client
+from rucket_platform.clients.retries import Cause, Retries, cause_of
+from rucket_platform.clients.s3 import bucket_location, retrying_client, s3_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.targets.capabilities import Capability, Support, probe
 from rucket_platform.targets.cleanup import creating_bucket, remove_bucket, remove_prefix
@@ -81,6 +82,7 @@ def run_bucket(
                     interrupts_deferred(),
                     closing(s3_client(connection, has_sdk_checksums=False)) as client,
                 ):
+                    Retries().attach(client)
                     with creating_bucket(connection, name, progress):
                         client.create_bucket(Bucket=name, **options)
                     cleanup.callback(remove)
@@ -91,7 +93,28 @@ def run_bucket(
                     f"cannot create a bucket at {connection.endpoint}: {error}. To use an existing "
                     "bucket, pass --bucket NAME."
                 ) from error
+        if workload.storage_class:
+            _require_storage_class(connection, bucket, workload.storage_class)
         yield bucket
+
+
+def _require_storage_class(connection: Connection, bucket: RunBucket, wanted: str) -> None:
+    """Write and read an object, so that the report names only a class that it has measured."""
+    where, name = {"Bucket": bucket.name, "Key": f"{bucket.prefix}probe"}, f"storage class {wanted}"
+    client: Any = retrying_client(connection)
+    try:
+        with closing(client):
+            client.put_object(**where, Body=b"probe", StorageClass=wanted)
+            response = client.get_object(**where)
+            response["Body"].read()
+            client.delete_object(**where)
+    except (BotoCoreError, ClientError) as error:
+        refusals = {Cause.REFUSED, Cause.NOT_SUPPORTED}
+        if isinstance(error, ClientError) and cause_of(error) in refusals:
+            raise NotSupportedError(f"{name}: {error}".rstrip(".")) from error
+        raise LoadTestError(f"cannot write and read an object in {name}: {error}") from error
+    if (found := response.get("StorageClass", "STANDARD")) != wanted:
+        raise NotSupportedError(f"{name}: the store has put an object into {found} instead")
 
 
 def _probe(

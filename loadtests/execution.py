@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Target
     from rucket_platform.tools.progress import Progress
 
+UNLIMITED_RATE = 1e7
+
 
 @dataclass(frozen=True, slots=True)
 class LoadTest:
@@ -52,6 +54,12 @@ class LoadTest:
     search: RateSearch | None = None
     has_retries: bool = False
     read_back_s: float = READ_BACK_S_DEFAULT
+
+    @property
+    def rate_max(self) -> float | None:
+        """The requests per second that no phase may exceed, or None without a limit."""
+        rate = self.search.rate_max if self.search else self.rate
+        return rate if rate and rate < UNLIMITED_RATE else None
 
     def settings(self) -> dict[str, str]:
         """Describe everything that must be equal for two runs to be comparable."""
@@ -89,6 +97,8 @@ def executed(
             worker_count=test.placement.count,
             has_retries=test.has_retries,
             read_back_s=test.read_back_s,
+            addressing_style=target.addressing_style,
+            rate_max=test.rate_max,
         )
         with progress.step("starting workers and preloading", typical_duration="seconds") as show:
             swarm = stack.enter_context(running_swarm(test.placement, target.accounts[0]))
@@ -109,7 +119,7 @@ def executed(
                 bucket.is_kept = True
                 progress.log(f"keeping s3://{bucket.name}/{bucket.prefix}")
         stack.close()
-        gone = connection_problem(target, test.workload.bucket or None)
+        gone = connection_problem(target, test.workload.bucket or None, bucket.prefix)
         outcome = replace(
             outcome, aborted=swarm.problem, wrong_features=bucket.wrong_features, gone=gone
         )

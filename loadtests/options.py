@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from loadtests.errors import LoadTestError
-from loadtests.execution import LoadTest
+from loadtests.execution import UNLIMITED_RATE, LoadTest
 from loadtests.plan import READ_BACK_S_DEFAULT
 from loadtests.rate_search import RateSearch
 from loadtests.shapes import ShapeName
@@ -67,7 +67,8 @@ def add_run_options(parser: argparse.ArgumentParser) -> None:
         "--rate",
         metavar="N",
         type=_POSITIVE,
-        help="start N operations per second, and measure latency from each intended start",
+        help="send N requests per second, also during the preload and the read-back, and measure "
+        "latency from each intended start",
     )
     parser.add_argument(
         "--duration-s",
@@ -96,10 +97,14 @@ def add_search_options(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         type=_POSITIVE,
         default=100.0,
-        help="operations per second of the first trial (default: 100)",
+        help="requests per second of the first trial (default: 100)",
     )
     parser.add_argument(
-        "--max-rate", metavar="N", type=_POSITIVE, default=1e7, help="highest rate to try"
+        "--max-rate",
+        metavar="N",
+        type=_POSITIVE,
+        default=UNLIMITED_RATE,
+        help="highest rate of any trial, of the preload and of the read-back",
     )
     parser.add_argument(
         "--duration-s",
@@ -140,6 +145,7 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
     add("--part-size", metavar="SIZE", help="upload larger objects in parts of this size")
     add("--bucket", metavar="NAME", help="existing bucket, in which the run uses only a new prefix")
     add("--prefix", help="parent of the run's prefix")
+    add("--storage-class", metavar="NAME", help="storage class of all objects, such as STANDARD_IA")
 
     add = parser.add_argument_group("verdict", "wrong data always fails the run").add_argument
     add("--thresholds", metavar="FILE", type=Path, help="TOML file with pass/fail limits")
@@ -172,7 +178,8 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
     add(
         "--retry",
         action="store_true",
-        help="repeat requests after throttling and server errors. Latency includes the pauses",
+        help="also repeat measured requests after throttling and server errors. Latency includes "
+        "the pauses",
     )
     add(
         "--allow-skips",
@@ -210,7 +217,7 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
         help=f"unauthenticated address for those workers (default: {LOOPBACK}:{MASTER_PORT})",
     )
     add_options(parser)
-    parser.epilog = "To spread the load over several nodes, pass --endpoint URL,URL."
+    parser.epilog = "The load spreads over all addresses of a name, and over --endpoint URL,URL."
 
 
 def load_test(options: argparse.Namespace) -> LoadTest:

@@ -8,8 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from loadtests.workload import Workload  # noqa: TC001 - msgspec reads the annotations
+from rucket_platform.clients.connection import AddressingStyle  # noqa: TC001
 
-PROTOCOL_VERSION = 2
+PROTOCOL_VERSION = 3
 READ_BACK_S_DEFAULT = 60.0
 COMMAND, REPORT = "rucket_command", "rucket_report"
 """The types of the custom Locust messages."""
@@ -25,7 +26,9 @@ class Plan:
         prefix: The prefix of every key of the run.
         concurrency: The number of users on all workers.
         number: The number of the receiving worker, from 0.
-        has_retries: Whether requests are repeated after throttling and server errors.
+        has_retries: Whether requests are repeated after throttling and server errors. The preload
+            and the read-back always repeat a throttled request.
+        rate_max: The requests per second of all workers during the preload and the read-back.
     """
 
     workload: Workload
@@ -40,6 +43,8 @@ class Plan:
     number: int = 0
     has_retries: bool = False
     read_back_s: float = READ_BACK_S_DEFAULT
+    addressing_style: AddressingStyle = "path"
+    rate_max: float | None = None
 
     def share(self, total: int) -> int:
         """Return this worker's share of `total`."""
@@ -52,7 +57,7 @@ class Period:
 
     Attributes:
         duration_s: The duration, including the warm-up. Infinite if the master ends the period.
-        rate: The operations per second of all workers. If None, users send without a pause.
+        rate: The requests per second of all workers. If None, users send without a pause.
     """
 
     duration_s: float

@@ -177,6 +177,8 @@ class Recording:
         delayed_starts: The number of operations that were due while all users were busy.
         unread_count: The number of objects that the final read-back has left out.
         retries: The number of repeated requests by status and code, such as `503 SlowDown`.
+        throttled_count: The number of checks of the read-back that stayed throttled.
+        unused_addresses: Describes each address of an endpoint that accepted no connection.
     """
 
     by_second: dict[int, dict[str, Operation]] = field(default_factory=dict)
@@ -189,6 +191,8 @@ class Recording:
     delayed_starts: int = 0
     unread_count: int = 0
     retries: Counter[str] = field(default_factory=Counter)
+    throttled_count: int = 0
+    unused_addresses: list[str] = field(default_factory=list)
 
     def record(
         self, second: int, name: str, duration_ms: float, size_bytes: int, error: str
@@ -218,6 +222,8 @@ class Recording:
         self.delayed_starts += other.delayed_starts
         self.unread_count += other.unread_count
         self.retries.update(other.retries)
+        self.throttled_count += other.throttled_count
+        self.unused_addresses = sorted({*self.unused_addresses, *other.unused_addresses})
 
     def add_mismatches(self, descriptions: list[str]) -> None:
         """Keep descriptions of wrong data, up to a limit."""
@@ -264,6 +270,8 @@ class Recording:
             "delayed_starts": self.delayed_starts,
             "unread_count": self.unread_count,
             "retries": dict(self.retries),
+            "throttled_count": self.throttled_count,
+            "unused_addresses": self.unused_addresses,
         }
 
     @classmethod
@@ -277,6 +285,8 @@ class Recording:
             delayed_starts=plain.get("delayed_starts", 0),
             unread_count=plain.get("unread_count", 0),
             retries=Counter(plain.get("retries", {})),
+            throttled_count=plain.get("throttled_count", 0),
+            unused_addresses=list(plain.get("unused_addresses", ())),
         )
         for second, name, *items in plain["by_second"]:
             recording.by_second.setdefault(second, {})[name] = Operation.from_plain(*items)

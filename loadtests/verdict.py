@@ -124,11 +124,19 @@ def _missing_evidence(outcome: Outcome, operations: dict[str, Operation]) -> lis
     # Earlier releases recorded neither settings nor verified reads.
     if outcome.settings and not outcome.recording.verified_reads:
         missing.append("no write was read back")
+    if throttled_count := outcome.recording.throttled_count:
+        missing.append(
+            f"{throttled_count:,} checks of the read-back were still throttled after all retries"
+        )
     return missing
 
 
 def _warnings(outcome: Outcome, total: Operation) -> list[str]:
     warnings = [generator_bottleneck(outcome)]
+    warnings += [
+        f"an address accepted no connection, and received no load: {text}"
+        for text in outcome.recording.unused_addresses
+    ]
     if unread_count := outcome.recording.unread_count:
         warnings.append(
             f"{unread_count:,} objects were not read back, because the time limit was reached or "

@@ -45,6 +45,7 @@ class Workload:
         bucket: An existing bucket. If empty, the run creates a bucket.
         prefix: The prefix under which the run creates its own prefix.
         feature: The name of a profile with fixed requests, which replace the sizes and the mix.
+        storage_class: The storage class of all objects. If empty, the store chooses.
     """
 
     sizes: tuple[tuple[tuple[int, int], float], ...] = (((KIB, KIB), 1),)
@@ -55,6 +56,7 @@ class Workload:
     bucket: str = ""
     prefix: str = ""
     feature: str = ""
+    storage_class: str = ""
 
     @property
     def largest_bytes(self) -> int:
@@ -74,8 +76,9 @@ class Workload:
 
     def settings(self) -> dict[str, str]:
         """Describe the workload. Two runs are comparable only if their descriptions are equal."""
+        chosen = {"storage class": self.storage_class} if self.storage_class else {}
         if self.feature:
-            return {"mix": self.feature}
+            return {"mix": self.feature} | chosen
         sizes = [
             (" to ".join(map(_size_text, sorted(set(limits)))), weight)
             for limits, weight in sorted(self.sizes)
@@ -88,7 +91,7 @@ class Workload:
         }
         if self.largest_bytes > self.part_size:
             found["part size"] = _size_text(self.part_size)
-        return found
+        return found | chosen
 
 
 def _shares(weights: list[tuple[str, float]]) -> str:

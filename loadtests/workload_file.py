@@ -66,7 +66,7 @@ def _with_fields(workload: Workload, fields: Mapping[str, object]) -> Workload:
     for name, value in fields.items():
         if name not in _PARSERS:
             raise _FieldError(f"unknown field. Choose from {', '.join(_PARSERS)}.", name)
-        if workload.feature and name not in ("bucket", "prefix"):
+        if workload.feature and name not in ("bucket", "prefix", "storage_class"):
             raise _FieldError(f"the requests of the profile {workload.feature} are fixed.", name)
         try:
             workload = replace(workload, **{name: _PARSERS[name](value)})
@@ -205,6 +205,12 @@ def _prefix(value: object) -> str:
     return "".join(f"{segment}/" for segment in segments)
 
 
+def _storage_class(value: object) -> str:
+    if not isinstance(value, str) or not re.fullmatch(r"[\w.-]{1,64}", value, re.ASCII):
+        raise _FieldError(f"expected a storage class such as STANDARD_IA, but found {value!r}.")
+    return value
+
+
 _PARSERS: dict[str, Callable[[object], Any]] = {
     "sizes": lambda value: _weights(value, _size_range),
     "mix": lambda value: _weights(value, _operation),
@@ -213,4 +219,5 @@ _PARSERS: dict[str, Callable[[object], Any]] = {
     "part_size": _part_size,
     "bucket": _bucket,
     "prefix": _prefix,
+    "storage_class": _storage_class,
 }

@@ -80,6 +80,8 @@ class S3Client:
     Args:
         retry: Receives the number of an attempt and its error. It waits and returns True if the
             request is to be repeated.
+        pace: Waits until the next attempt may be sent.
+        storage_class: The storage class of all uploads. If empty, the store chooses.
 
     Attributes:
         response: The latest response.
@@ -92,8 +94,12 @@ class S3Client:
         bucket: str,
         transport: Transport,
         retry: Callable[[int, S3Error], bool] = lambda *_: False,
+        pace: Callable[[], None] = lambda: None,
+        storage_class: str = "",
     ) -> None:
-        url = urlsplit(connection.endpoint)
+        url = urlsplit(connection.bucket_url(bucket))
+        self._pace = pace
+        self._upload_headers = {"x-amz-storage-class": storage_class} if storage_class else {}
         self.response = Response()
         self.uncertain_count = 0
         self._retry = retry
@@ -109,12 +115,13 @@ class S3Client:
         self._headers = {"host": url.netloc}
         if connection.session_token:
             self._headers["x-amz-security-token"] = connection.session_token
-        self._bucket_path = f"{url.path}/{bucket}"
+        self._bucket_path = url.path
         self._signer: Signer | None = None
         self._signed_s = 0.0
 
     def put(self, key: str, body: Payload, headers: dict[str, str] | None = None) -> str:
         """Upload an object and return its version ID, which is empty in an unversioned bucket."""
+        headers = self._upload_headers | (headers or {})
         return self._send("PUT", key, headers=headers, body=body).header(b"x-amz-version-id")
 
     def get(
@@ -174,6 +181,7 @@ class S3Client:
 
     def create_upload(self, key: str, headers: dict[str, str] | None = None) -> str:
         """Start a multipart upload and return its ID."""
+        headers = self._upload_headers | (headers or {})
         response = self._send("POST", key, query={"uploads": ""}, headers=headers)
         found = _UPLOAD_ID.search(response.body)
         if found is None:
@@ -208,16 +216,19 @@ class S3Client:
         body: Payload = _EMPTY,
         consume: Callable[[bytes], None] | None = None,
     ) -> Response:
-        head = self._current_signer().head(
-            method,
-            f"{self._bucket_path}/{key}" if key else self._bucket_path,
-            query=query,
-            headers=self._headers | headers if headers else self._headers,
-            body_sha256=body.sha256,
-            body_size=body.size_bytes if method in ("PUT", "POST") else None,
-        )
         attempt = 1
-        while (response := self.transport.exchange(head, body.pieces, consume)).status >= 300:
+        while True:
+            self._pace()
+            head = self._current_signer().head(
+                method,
+                f"{self._bucket_path}/{key}" if key else self._bucket_path or "/",
+                query=query,
+                headers=self._headers | headers if headers else self._headers,
+                body_sha256=body.sha256,
+                body_size=body.size_bytes if method in ("PUT", "POST") else None,
+            )
+            if (response := self.transport.exchange(head, body.pieces, consume)).status < 300:
+                break
             code = _ERROR_CODE.search(response.body)
             error = S3Error(
                 code[1].decode() if code else f"HTTP {response.status}", response.status

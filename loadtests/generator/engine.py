@@ -1,8 +1,4 @@
-"""Schedules the operations of a worker, either back to back or at a fixed arrival rate.
-
-At a fixed rate, every operation has an intended start that does not depend on earlier responses.
-Latency is measured from that start, so a slow server cannot hide its queue (coordinated omission).
-"""
+"""Runs the phases of a load test on a worker."""
 
 from __future__ import annotations
 
@@ -36,12 +32,10 @@ _SLICE_S = 0.3
 """How long a user stays outside Locust's task loop, which is too slow to run for each request."""
 _POLL_S, _IDLE_S = 0.02, 0.1
 _PAUSE_AFTER_ERROR_S = 0.2
-_TIMER_RESOLUTION_S = 0.001
-_DELAYED_S = 0.01
 _CATCH_UP_SHARE, _CATCH_UP_S_MIN, _CATCH_UP_S_MAX = 0.05, 0.5, 5.0
 _BACKLOG_GROUPS = 1000
 _PRELOAD_ATTEMPTS = 5
-_SETUP_USERS_MAX = 32
+_SETUP_USERS_MAX, _SETUP_LATENCY_S = 32, 2
 _FAILED_READS_IN_A_ROW_MAX = 32
 """The read-back gives up on a server that is down."""
 
@@ -61,8 +55,8 @@ class Engine:
         self.work = work
         self.preloaded = 0
         self._meter = work.meter
+        self._schedule = work.schedule
         self._running = Event()
-        self._arrivals = 0
         self._serving: set[Any] = set()
         # A stack, so that a low rate reuses a few connections instead of rotating through all.
         self._idle_users: list[S3User] = []
@@ -80,6 +74,11 @@ class Engine:
                     user.write(index)
                     break
                 except RequestFailed as error:
+                    if error.is_throttled:
+                        raise LoadTestError(
+                            f"cannot preload the objects: {error}. The store was still busy after "
+                            "all retries. Try again later, or lower --rate or --concurrency."
+                        ) from error
                     if attempt == _PRELOAD_ATTEMPTS:
                         raise LoadTestError(f"cannot preload the objects: {error}") from error
                     gevent.sleep(_PAUSE_AFTER_ERROR_S)
@@ -108,6 +107,7 @@ class Engine:
                 check(user)
                 failures = 0
             except RequestFailed as error:
+                self._meter.recording.throttled_count += error.is_throttled
                 failures += not isinstance(error.__cause__, WrongBytesError)
 
         def steps() -> Iterator[Callable[[Any], None]]:
@@ -132,7 +132,7 @@ class Engine:
     def measure(self, period: Period) -> None:
         """Let the greenlets in `serve` send requests, and return once all have been recorded."""
         meter = self._meter
-        self._arrivals = 0
+        self._schedule.taken_count = 0
         meter.begin(period)
         self._running.set()
         self._wait_until(lambda: self._elapsed_s() >= period.warm_up_s)
@@ -142,8 +142,14 @@ class Engine:
         if period.rate:
             self._catch_up()
         self._running.clear()
-        deadline_s = self._elapsed_s() + self.work.plan.timeout_s
-        self._wait_until(lambda: not self._serving or self._elapsed_s() >= deadline_s)
+        ended_s = self._elapsed_s()
+
+        def is_overdue() -> bool:
+            # An upload's remaining parts wait for their turns, which is not the store's fault.
+            last_s = self._schedule.offset_s(self._schedule.taken_count - 1) if period.rate else 0
+            return self._elapsed_s() >= max(ended_s, last_s) + self.work.plan.timeout_s
+
+        self._wait_until(lambda: not self._serving or is_overdue())
         while self._serving:
             gevent.get_hub().loop.run_callback(self._abandon, next(iter(self._serving)))
             gevent.sleep(0)
@@ -163,8 +169,8 @@ class Engine:
         until_s = meter.clock() + _SLICE_S
         self._serving.add(greenlet)
         try:
-            while (now_s := meter.clock()) < until_s:
-                due_s = self._await_turn(now_s)
+            while meter.clock() < until_s:
+                due_s = self._schedule.start_operation()
                 if due_s is None:
                     gevent.sleep(_IDLE_S)
                     return
@@ -178,22 +184,6 @@ class Engine:
         if greenlet in self._serving:
             greenlet.throw(_Abandoned)
 
-    def _await_turn(self, now_s: float) -> float | None:
-        """Wait for the next intended start and return it. Returns None if the period is over."""
-        meter = self._meter
-        if not meter.period.rate:
-            return math.inf if now_s - meter.origin_s < meter.period.duration_s else None
-        if not self._backlog():
-            return None
-        due_s = meter.origin_s + self._offset_s(self._arrivals)
-        self._arrivals += 1
-        if due_s - now_s > _TIMER_RESOLUTION_S:
-            # Timers round up. Starting slightly early keeps that error out of the latency.
-            gevent.sleep(due_s - now_s - _TIMER_RESOLUTION_S)
-        elif now_s - due_s > _DELAYED_S:
-            meter.recording.delayed_starts += 1
-        return due_s
-
     def _operate(self, due_s: float) -> None:
         user = self._idle_users.pop() if self._idle_users else self._new_user()
         try:
@@ -204,30 +194,20 @@ class Engine:
         finally:
             self._idle_users.append(user)
 
-    def _offset_s(self, arrival: int) -> float:
-        """Return the intended start of an operation. The workers' schedules interleave."""
-        plan, rate = self.work.plan, self._meter.period.rate
-        assert rate
-        return (arrival * plan.worker_count + plan.number) / rate
-
-    def _backlog(self) -> range:
-        """Return the numbers of the period's operations that no user has taken yet."""
-        period = self._meter.period
-        total = math.ceil(period.duration_s * (period.rate or 0))
-        return range(self._arrivals, self.work.plan.share(total))
-
     def _catch_up(self) -> None:
         """Allow a moment for the backlog, and record the rest as failed."""
         duration_s = self._meter.period.duration_s
         grace_s = min(_CATCH_UP_S_MAX, max(_CATCH_UP_S_MIN, duration_s * _CATCH_UP_SHARE))
-        self._wait_until(lambda: not self._backlog() or self._elapsed_s() > duration_s + grace_s)
-        if backlog := self._backlog():
-            self._arrivals = backlog.stop
+        self._wait_until(
+            lambda: not self._schedule.backlog() or self._elapsed_s() > duration_s + grace_s
+        )
+        if backlog := self._schedule.backlog():
+            self._schedule.taken_count = backlog.stop
             operation = self._meter.recording.operation(math.ceil(duration_s) - 1, QUEUED)
             operation.errors[NOT_SENT] += len(backlog)
             step = math.ceil(len(backlog) / _BACKLOG_GROUPS)
             for arrival in backlog[::step]:
-                waited_ms = (self._elapsed_s() - self._offset_s(arrival)) * 1000
+                waited_ms = (self._elapsed_s() - self._schedule.offset_s(arrival)) * 1000
                 operation.overdue.counts[bucket_of(waited_ms)] += min(step, backlog.stop - arrival)
 
     def _elapsed_s(self) -> float:
@@ -255,6 +235,9 @@ class Engine:
                     errors.append(error)
 
         count = min(_SETUP_USERS_MAX, max(1, plan.share(plan.concurrency)))
+        if plan.rate_max:  # Further users would only hold turns beyond the read-back's time limit.
+            count = min(count, math.ceil(_SETUP_LATENCY_S * plan.rate_max / plan.worker_count))
+        self._schedule.stagger()
         gevent.joinall([gevent.spawn(run) for _ in range(count)], raise_error=True)
         if errors:
             raise errors[0]

@@ -27,6 +27,15 @@ if TYPE_CHECKING:
 class RequestFailed(Exception):
     """A request failed, and the failure has been recorded."""
 
+    @property
+    def is_throttled(self) -> bool:
+        """Whether the store refused the request because it was busy."""
+        return _is_throttled(self.__cause__)
+
+
+def _is_throttled(failure: BaseException | None) -> bool:
+    return isinstance(failure, S3Error) and failure.is_throttled
+
 
 @dataclass(slots=True)
 class _Activity:
@@ -37,7 +46,11 @@ class _Activity:
 
 
 class Meter:
-    """Records requests. Outside a period, requests are counted but not timed."""
+    """Records requests. Outside a period, requests are counted but not timed.
+
+    Attributes:
+        success_count: The number of requests that have succeeded in any phase.
+    """
 
     def __init__(
         self, endpoints: Sequence[str], clock: Callable[[], float] = time.perf_counter
@@ -46,8 +59,9 @@ class Meter:
         self.period = Period(0)
         self.origin_s = clock()
         self.clock = clock
+        self.success_count = 0
         self._activity = {endpoint: _Activity() for endpoint in endpoints}
-        self._is_measuring = False
+        self.is_measuring = False
 
     def take_recording(self) -> Recording:
         """Return the results recorded since the previous call, and start a new recording."""
@@ -56,7 +70,7 @@ class Meter:
 
     def begin(self, period: Period) -> None:
         """Start a measurement."""
-        self.period, self.origin_s, self._is_measuring = period, self.clock(), True
+        self.period, self.origin_s, self.is_measuring = period, self.clock(), True
         for activity in self._activity.values():
             activity.waiting_since_s = None
 
@@ -64,12 +78,12 @@ class Meter:
         """End the measurement, and record the stalls that lasted until now."""
         for endpoint in self._activity:
             self.note_progress(endpoint)
-        self._is_measuring = False
+        self.is_measuring = False
 
     def note_progress(self, endpoint: str) -> None:
         """End the current stall of an endpoint."""
         activity, now_s = self._activity[endpoint], self.clock()
-        if self._is_measuring and (since_s := activity.waiting_since_s) is not None:
+        if self.is_measuring and (since_s := activity.waiting_since_s) is not None:
             longest = self.recording.stalls.get(endpoint)
             if longest is None or now_s - since_s > longest.duration_s:
                 self.recording.stalls[endpoint] = Stall(now_s - since_s, since_s - self.origin_s)
@@ -83,15 +97,31 @@ class Meter:
         if activity.waiting_since_s is None:
             activity.waiting_since_s = now_s
 
+    def exclude(self, request: Request, wait: Callable[[], None]) -> None:
+        """Wait between two pages of a request, without adding to its latency or to a stall."""
+        activity, before_s = self._activity[request.endpoint], self.clock()
+        activity.in_flight -= 1
+        self.note_progress(request.endpoint)
+        try:
+            wait()
+        finally:
+            request.started_s += self.clock() - before_s
+            self.start(request)
+
     def finish(self, request: Request, failure: BaseException | None) -> None:
         """Record the result of a request."""
         now_s, recording, period = self.clock(), self.recording, self.period
         self._activity[request.endpoint].in_flight -= 1
         error = "" if failure is None else self._error_code(failure)
         if not error:
+            self.success_count += 1
             self.note_progress(request.endpoint)
-        if (is_check := request.name in AUXILIARY) or not self._is_measuring:
-            recording.record(-1, request.name if is_check else PRELOAD, 0, 0, error)
+        if (is_check := request.name in AUXILIARY) or not self.is_measuring:
+            # The read-back replaces a throttled check, and reports what it could not verify.
+            if not _is_throttled(failure):
+                recording.record(-1, request.name if is_check else PRELOAD, 0, 0, error)
+            elif not self._activity[request.endpoint].in_flight:
+                self.note_progress(request.endpoint)
             return
         at_s = now_s - self.origin_s
         is_late, is_warm = at_s >= period.duration_s, at_s >= period.warm_up_s

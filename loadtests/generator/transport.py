@@ -16,8 +16,10 @@ import httptools
 from gevent import monkey, socket
 
 from loadtests.contents import PIECE_BYTES_MAX
+from loadtests.generator.routes import addresses_of
 from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.clients.outbound_proxy import connect_through, proxy_for, proxy_headers
+from rucket_platform.clients.retries import Cause, classify
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -44,6 +46,11 @@ class S3Error(Exception):
         super().__init__(code)
         self.code = code
         self.status = status
+
+    @property
+    def is_throttled(self) -> bool:
+        """Whether the store was busy, which says nothing about its correctness."""
+        return classify(self.status, self.code) is Cause.THROTTLED
 
 
 class Response:
@@ -93,6 +100,8 @@ class Transport:
     Args:
         timeout_s: The longest time for which a request may transfer nothing.
         on_progress: Called for each MiB of a body, so that a long transfer is not a stall.
+        address: The address to connect to. TLS verifies the host name in any case.
+        bucket_url: Supplies the host name, if that differs from the endpoint's.
 
     Attributes:
         first_byte_s: When the latest response's body began to arrive, on the performance counter.
@@ -104,11 +113,14 @@ class Transport:
         authority: str | None,
         timeout_s: float,
         on_progress: Callable[[], None],
+        address: str = "",
+        bucket_url: str = "",
     ) -> None:
-        url = urlsplit(endpoint)
+        url = urlsplit(bucket_url or endpoint)
+        self._chosen_address = address
         self._tls = ssl_context_for(authority) if url.scheme == "https" else None
-        self._address = (url.hostname, url.port or (443 if self._tls else 80))
-        self._endpoint, self._proxy = endpoint, proxy_for(endpoint)
+        self._address = (url.hostname or "", url.port or (443 if self._tls else 80))
+        self._endpoint, self._proxy = url.geturl(), proxy_for(endpoint)
         self._origin = self._proxy_lines = b""
         if self._proxy is not None and self._tls is None:
             self._origin = f"http://{url.netloc}".encode()
@@ -168,7 +180,7 @@ class Transport:
             self.close()
         try:
             if self._proxy is None:
-                self._socket = socket.create_connection(self._address, self._timeout_s)
+                self._socket = self._open()
             else:
                 self._socket = connect_through(self._proxy, self._endpoint, self._timeout_s)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -179,6 +191,19 @@ class Transport:
         except OSError as error:
             raise S3Error(f"ConnectionFailed: {error.strerror or error}") from error
         self._readable = gevent.get_hub().loop.io(self._socket.fileno(), 1)
+
+    def _open(self) -> Any:
+        host, port = self._address
+        if self._chosen_address:
+            try:
+                return socket.create_connection((self._chosen_address, port), self._timeout_s)
+            except OSError:
+                # Hosted stores retire addresses during a long run. Only a published one must work.
+                published = addresses_of(host, port)
+                if not published or self._chosen_address in published:
+                    raise
+                self._chosen_address = ""
+        return socket.create_connection((host, port), self._timeout_s)
 
     def _is_closed_by_peer(self) -> bool:
         poll = monkey.get_original("select", "poll")()

@@ -16,6 +16,8 @@ from loadtests.distributions import GOLDEN_RATIO, Weighted
 from loadtests.generator.client import Payload, S3Client
 from loadtests.generator.keyspace import DIRECTORY_KEYS, Keyspace
 from loadtests.generator.meter import Meter, Request, RequestFailed
+from loadtests.generator.routes import Route, find_routes
+from loadtests.generator.schedule import Schedule
 from loadtests.generator.transport import S3Error, Transport
 from loadtests.generator.verification import (
     VerifiedRead,
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
 
 _DELETES_PER_CHECK = 10
 _PAGE_SIZE = 100
+_PATIENT_ATTEMPT = 5
+"""The attempt at which the backoff stays while other unmeasured requests succeed."""
 
 
 class WorkerContext:
@@ -51,27 +55,38 @@ class WorkerContext:
         self.plan = plan
         self.account = account
         self.rng = random.Random(plan.number)
-        self.meter = Meter(plan.endpoints)
+        urls = {url: self._connection(url).bucket_url(plan.bucket) for url in plan.endpoints}
+        routes, problems = find_routes(urls)
+        self.routes = {str(route): route for route in routes}
+        self.meter = Meter(list(self.routes))
+        self.meter.recording.unused_addresses += problems
+        self.schedule = Schedule(plan, self.meter)
         self.keys = Keyspace(plan.workload, f"{plan.prefix}{plan.number}/", self.rng)
-        self.endpoints = itertools.cycle(self.rng.sample(plan.endpoints, len(plan.endpoints)))
+        self.endpoints = itertools.cycle(self.rng.sample(list(self.routes), len(self.routes)))
         self.user_numbers = itertools.count()
         self.operation_numbers = itertools.count()
         self.delete_numbers = itertools.count()
-        self._retries = Retries()
+        self.retries = Retries()
 
-    def client(self, endpoint: str) -> S3Client:
-        """Create a client with its own connection."""
-        plan, account = self.plan, self.account
-        connection = Connection(
-            endpoint,
-            plan.s3_region,
-            account.access_key_id,
-            account.secret_access_key,
-            session_token=account.session_token,
+    def client(
+        self,
+        endpoint: str,
+        retry: Callable[[int, S3Error], bool] = lambda *_: False,
+        pace: Callable[[], None] = lambda: None,
+    ) -> S3Client:
+        """Create a client with its own connection. `endpoint` is a key of `routes`."""
+        plan, route = self.plan, self.routes.get(endpoint, Route(endpoint))
+        connection = self._connection(route.endpoint)
+        transport = Transport(
+            route.endpoint,
+            plan.authority,
+            plan.timeout_s,
+            partial(self.meter.note_progress, endpoint),
+            route.address,
+            connection.bucket_url(plan.bucket),
         )
-        on_progress = partial(self.meter.note_progress, endpoint)
-        transport = Transport(endpoint, plan.authority, plan.timeout_s, on_progress)
-        return S3Client(connection, plan.bucket, transport, self._retry)
+        storage_class = plan.workload.storage_class
+        return S3Client(connection, plan.bucket, transport, retry, pace, storage_class)
 
     def entries(self) -> Iterator[Entry]:
         """Yield the state of each key for a manifest."""
@@ -79,14 +94,15 @@ class WorkerContext:
             allowed = dict.fromkeys(self.keys.allowed(index, change))
             yield Entry(self.keys.key(index), tuple(allowed))
 
-    def _retry(self, attempt: int, error: S3Error) -> bool:
-        if not self.plan.has_retries:
-            return False
-        if (pause_s := self._retries.pause_s(attempt, error.status, error.code)) is None:
-            return False
-        self.meter.recording.retries[f"{error.status} {error.code}"] += 1
-        gevent.sleep(pause_s)
-        return True
+    def _connection(self, endpoint: str) -> Connection:
+        return Connection(
+            endpoint,
+            self.plan.s3_region,
+            self.account.access_key_id,
+            self.account.secret_access_key,
+            session_token=self.account.session_token,
+            addressing_style=self.plan.addressing_style,
+        )
 
 
 class S3User(ABC):
@@ -95,9 +111,12 @@ class S3User(ABC):
     def __init__(self, work: WorkerContext) -> None:
         self.work = work
         self.name = f"{work.plan.number}-{next(work.user_numbers)}"
-        self._clients = {endpoint: work.client(endpoint) for endpoint in work.plan.endpoints}
-        self._endpoint = work.plan.endpoints[0]
+        self._clients = {name: work.client(name, self._retry, self._pace) for name in work.routes}
+        self._endpoint = next(iter(work.routes))
         self._due_s = math.inf
+        self._request: Request | None = None
+        self._has_turn = False
+        self._attempt_count = self._seen_success_count = 0
         self.s3 = self._clients[self._endpoint]
 
     def prepare(self, due_s: float = math.inf) -> None:
@@ -122,7 +141,40 @@ class S3User(ABC):
     def timed(self, name: str, size_bytes: int = 0) -> Request:
         """Return a context that times a request. An operation's first request includes its wait."""
         due_s, self._due_s = self._due_s, math.inf
-        return Request(self.work.meter, name, self._endpoint, due_s, size_bytes)
+        if due_s == math.inf:
+            self.work.schedule.await_request()
+        self._has_turn = True
+        self._request = Request(self.work.meter, name, self._endpoint, due_s, size_bytes)
+        return self._request
+
+    def untimed(self) -> None:
+        """Wait until a request may be sent outside `timed`."""
+        self.work.schedule.await_request()
+        self._has_turn = True
+
+    def _pace(self) -> None:
+        """Give each further page of a listing its own turn."""
+        if not self._has_turn and self._request is not None:
+            self.work.meter.exclude(self._request, self.work.schedule.await_request)
+        self._has_turn = False
+
+    def _retry(self, attempt: int, error: S3Error) -> bool:
+        work, meter = self.work, self.work.meter
+        is_deferrable = error.is_throttled and not meter.is_measuring
+        if not (is_deferrable or work.plan.has_retries):
+            return False
+        self._attempt_count = 1 if attempt == 1 else self._attempt_count + 1
+        # A store that serves the other users will also serve this user, at the latest after them.
+        if is_deferrable and meter.success_count > self._seen_success_count:
+            self._attempt_count = min(self._attempt_count, _PATIENT_ATTEMPT)
+        self._seen_success_count = meter.success_count
+        pause_s = work.retries.pause_s(self._attempt_count, error.status, error.code)
+        if pause_s is None:
+            return False
+        meter.recording.retries[f"{error.status} {error.code}"] += 1
+        gevent.sleep(pause_s)
+        self.untimed()
+        return True
 
     def read(
         self,
@@ -221,6 +273,7 @@ class MixUser(S3User):
             with self.timed("CompleteMultipartUpload"):
                 self.s3.complete_upload(key, upload_id, etags)
         except RequestFailed:
+            self.untimed()
             with suppress(S3Error):  # The cleanup after the run tries again.
                 self.s3.abort_upload(key, upload_id)
             raise

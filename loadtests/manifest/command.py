@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 from contextlib import closing
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,7 +15,10 @@ from rich.console import Console
 from loadtests.errors import LoadTestError
 from loadtests.manifest.checking import Findings, Thoroughness, check_objects
 from loadtests.manifest.entries import Entry, Header, read_manifest
+from loadtests.options import number
 from loadtests.verdict import Judgment, case
+from rucket_platform.clients.pacing import Pacer
+from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, retrying_client
 from rucket_platform.command_line import ExitCode
 from rucket_platform.errors import PlatformError
@@ -25,6 +28,7 @@ from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import html
 from rucket_platform.targets.cleanup import remove_prefix
 from rucket_platform.targets.product import identify
+from rucket_platform.targets.reachability import checked_target
 from rucket_platform.targets.selection import add_options, external_target
 from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
@@ -58,6 +62,9 @@ def add_check_options(parser: argparse.ArgumentParser) -> None:
         type=Path,
         default=Path("dist/load-check"),
         help="default: %(default)s",
+    )
+    parser.add_argument(
+        "--max-rate", metavar="N", type=number(0.001, 10_000_000), help="requests per second"
     )
     add_options(parser)
 
@@ -97,7 +104,8 @@ def _check(options: argparse.Namespace) -> int:
 
 def _targets(options: argparse.Namespace, header: Header, progress: Progress) -> list[Target]:
     urls = [None] if options.endpoint is None else map(str.strip, options.endpoint.split(","))
-    targets = []
+    targets, pacer = [], Pacer(options.max_rate) if options.max_rate else None
+    place = options.bucket or header.bucket, header.prefix
     for url in urls:
         target = external_target(argparse.Namespace(**vars(options) | {"endpoint": url}), progress)
         if target is None:
@@ -105,7 +113,9 @@ def _targets(options: argparse.Namespace, header: Header, progress: Progress) ->
             raise LoadTestError(
                 f"pass --endpoint or --stack. The objects were written to {header.target}."
             )
-        targets.append(target)
+        target = replace(target, pacer=pacer)
+        # A missing bucket is lost data, and a stack's nodes are checked even if the first is down.
+        targets.append(target if url is None else checked_target(target, *place, Retries()))
     return targets
 
 
@@ -157,7 +167,7 @@ def _delete(connection: Connection, bucket: str, header: Header, progress: Progr
     is_runs_bucket = bucket == header.bucket and f"/{header.prefix}".endswith(f"/rucket-{bucket}/")
     if header.owns_bucket and is_runs_bucket:
         try:
-            with Buckets(connection) as buckets:
+            with Buckets(connection, retries=Retries()) as buckets:
                 buckets.delete(bucket, force=False)
         except PlatformError as error:
             progress.log(f"bucket {bucket} was not deleted: {error.__cause__}")

@@ -5,17 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import MalformedPolicy
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
-from rucket.service.identity.users import find_requester, is_known_account
-from rucket.service.node_versions import await_startup_version
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
-from rucket.state.iam.generations import bind_generations, find_abandoned_grant, unheld_names
-from rucket.state.new_stores import first_cluster_version
+from rucket.state.iam.generations import bind_generations, find_abandoned_grant
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ServiceContext
 
 
 def bind_bucket_policy(snapshot: Snapshot, document: bytes, replaced: bytes | None = None) -> bytes:
@@ -40,33 +34,3 @@ def bind_bucket_policy(snapshot: Snapshot, document: bytes, replaced: bytes | No
             "Normalized policy document exceeds the maximum allowed size of 20 KB."
         )
     return stored
-
-
-async def require_principals(
-    context: ServiceContext, document: bytes, replaced: bytes | None
-) -> None:
-    """Checks that a valid bucket policy adds no grant for whoever takes a name next.
-
-    The clients of an upgraded store may depend on such grants, so only new stores refuse them.
-
-    Raises:
-        MalformedPolicy: An Allow statement names a missing user or role of an existing account.
-    """
-    with context.index.snapshot() as snapshot:
-        kept = {} if replaced is None else unheld_names(snapshot, replaced)
-        unheld = {
-            arn: name
-            for arn, name in unheld_names(snapshot, document).items()
-            if arn not in kept and is_known_account(context.settings, snapshot, name.account_id)
-        }
-    for arn, name in unheld.items():
-        root = find_requester(context, name.name)
-        if root is not None and root.arn == arn:
-            continue
-        if context.index.read(cluster_version) == OLDEST_CLUSTER_VERSION:
-            await await_startup_version(context)
-        if context.index.read(first_cluster_version) >= GUARANTEES_VERSION:
-            raise MalformedPolicy(
-                f"Invalid principal in policy: {arn} does not exist. Correct the name, or create "
-                f"the {name.type} before you store the policy."
-            )

@@ -24,7 +24,8 @@ from rucket.policy.bucket_policy import (
     check_policy,
 )
 from rucket.service.authorization.acl_modes import is_public
-from rucket.service.authorization.policy_binding import bind_bucket_policy, require_principals
+from rucket.service.authorization.policy_binding import bind_bucket_policy
+from rucket.service.identity.policy_principals import require_principals
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version

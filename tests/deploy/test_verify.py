@@ -42,6 +42,7 @@ def test_a_healthy_stack_passes_and_each_fault_is_named(project):
     code, output = verify(project, "--load-s", "15")
 
     assert code == 0, output
+    assert "Guarantee 10 " in output
     assert not eu.has_buckets()
     assert not us.has_buckets()
 

@@ -22,6 +22,12 @@ from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import add_addressing_option, endpoint_target
 from rucket_platform.tools.progress import Progress
+from rucket_platform.verify.guarantees.options import (
+    add_guarantee_options,
+    check_guarantee_options,
+    further_sites,
+)
+from rucket_platform.verify.guarantees.trials import Permit
 from rucket_platform.verify.kit_checks import Suite, cached_suite
 from rucket_platform.verify.plan import Options, Verification
 from rucket_platform.verify.protection_options import add_protection_options, means_of
@@ -53,6 +59,7 @@ def main(arguments: list[str] | None = None) -> int:
 def _verify(given: argparse.Namespace) -> int:
     started_s, started = time.monotonic(), datetime.now(UTC)
     _check_options(given)
+    check_guarantee_options(given)
     check_folder(given.report, [given.requirements])
     progress = Progress(Console(stderr=True))
     options = _options(given)
@@ -99,6 +106,7 @@ def _options(given: argparse.Namespace) -> Options:
         stops_at_failure=given.fail_fast,
         shrink_s=given.shrink_s,
         means=means_of(given),
+        permits=frozenset(map(Permit, given.allow)),
     )
 
 
@@ -157,7 +165,8 @@ def _subject(given: argparse.Namespace, progress: Progress) -> Subject:
         ca_bundle=given.ca_bundle,
         addressing_style=given.addressing_style,
     )
-    return Subject(target.name, (Region("", replace(target, product=given.product)),))
+    first = Region("", replace(target, product=given.product))
+    return Subject(target.name, (first,), further_sites=further_sites(given, target))
 
 
 def _confirm(subject: Subject) -> None:
@@ -244,6 +253,7 @@ def _parser() -> argparse.ArgumentParser:
         help="time for shrinking the examples of differences, or 0 (default: %(default)s)",
     )
     add_protection_options(parser)
+    add_guarantee_options(parser)
     full = parser.add_argument_group("s3-tests")
     full.add_argument("--full", action="store_true", help="also run s3-tests in temporary accounts")
     full.add_argument("--yes", action="store_true", help="do not ask for confirmation")

@@ -15,6 +15,8 @@ from rucket_platform.verify import node_checks
 from rucket_platform.verify.certificate_checks import check_certificate
 from rucket_platform.verify.client_checks import check_retries, check_sdk_checksums
 from rucket_platform.verify.declared_checks import DeclaredChecks
+from rucket_platform.verify.guarantees.grading import PATIENCE_S, Grading, GuaranteeChecks
+from rucket_platform.verify.guarantees.trials import Permit
 from rucket_platform.verify.health_checks import health_checks
 from rucket_platform.verify.kit_checks import Suite, check_conformance, check_load
 from rucket_platform.verify.replication_checks import Direction
@@ -43,6 +45,7 @@ class Options:
     Attributes:
         timeout_s: The time limit. Without it, every check runs to its end.
         bucket: An existing bucket, in which the run uses only a new prefix below `prefix`.
+        permits: What the checks of the guarantees may create on a store that is not a stack.
     """
 
     timeout_s: float | None = None
@@ -55,6 +58,7 @@ class Options:
     stops_at_failure: bool = False
     shrink_s: int = 15
     means: Means = field(default_factory=Means)
+    permits: frozenset[Permit] = frozenset()
 
 
 class Verification:
@@ -92,6 +96,7 @@ class Verification:
         self._behavior = self._behavior_checks()
         self._loads = [[check] for check in self._load_checks()]
         self._delayed = [[s3.last_check()] for s3 in self._s3]
+        self._guarantees = [[check] for check in self._guarantee_checks()]
         self._suites = [list(self._suite_checks())]
         retries = partial(check_retries, subject, self._scratch)
         self._retries = Check(Area.ACCESS, "", "Retries", retries)
@@ -101,6 +106,7 @@ class Verification:
             *self._behavior,
             *self._loads,
             *self._delayed,
+            *self._guarantees,
         )
         sequences += (*self._suites, [self._retries])
         checks = [check for sequence in sequences for check in sequence]
@@ -141,7 +147,7 @@ class Verification:
         runner.stop(self._times.stop_s)
         for s3 in self._s3:
             s3.close()
-        for region in self._subject.regions:
+        for region in (*self._subject.regions, *self._subject.further_sites):
             region.responding.sort(key=unresponsive.__contains__)
         if runner.silence:
             idle_s = min(idle_s, _SILENT_CLEANUP_IDLE_S)
@@ -174,6 +180,8 @@ class Verification:
         run("checking behavior", "about a minute", self._behavior, limit_s)
         run("running a light load", f"{options.load_s + 5} s", self._loads)
         run("reading the earlier objects again", "seconds", self._delayed)
+        # The other checks would disturb these races, and must not lose time to them.
+        run("grading the guarantees", "10 to 30 s", self._guarantees)
         if any(suites := selected(self._suites)):
             with self._progress.step("running s3-tests", typical_duration="5 to 10 minutes"):
                 runner.run(suites, None, is_watched=False)
@@ -196,6 +204,17 @@ class Verification:
             run = partial(check_load, region, self._scratch, stopping, duration_s)
             yield Check(Area.LOAD, region.name, "Mixed load", run)
 
+    def _guarantee_checks(self) -> list[Check]:
+        options = self._options
+        # Skipping the protections is how a user keeps public buckets and locks out of a stack.
+        is_free = self._subject.is_stack and not options.requirements.skips(Area.PROTECTION)
+        grading = Grading(
+            frozenset(Permit) if is_free else options.permits,
+            max(self._times.convergence_s, options.means.propagation_s),
+            options.means.propagation_s or PATIENCE_S,
+        )
+        return GuaranteeChecks(self._subject, self._scratch, grading).checks
+
     def _suite_checks(self) -> Iterator[Check]:
         subject, suite = self._subject, self._options.suite
         if suite is not None:
@@ -210,7 +229,7 @@ class Verification:
             run = partial(check_certificate, connection, self._options.certificate_days)
             return Check(Area.CERTIFICATES, region, f"Certificate of {owner}", run)
 
-        for region in self._subject.regions:
+        for region in (*self._subject.regions, *self._subject.further_sites):
             if region.pods is not None or not self._subject.is_stack:
                 run = partial(node_checks.check_endpoint, region, self._scratch)
                 yield Check(Area.ACCESS, region.name, "Endpoint", run)

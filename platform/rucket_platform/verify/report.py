@@ -16,7 +16,7 @@ from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import format_cell, is_numeric
 from rucket_platform.s3model.model.rules import rule_of
 from rucket_platform.verify.causes import Cause, causes_of
-from rucket_platform.verify.results import Area, Difference, Result, Status, exit_code, tally
+from rucket_platform.verify.results import Area, Difference, Grade, Result, Status, exit_code, tally
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -72,9 +72,11 @@ class Run:
 
 def summary_lines(run: Run) -> list[str]:
     """Return a line for each area and each cause, followed by the verdict."""
-    lines = [f"{area:<20}{tally(results)}" for area, results in run.areas.items()]
+    lines = [f"{area:<20}{_area_tally(results)}" for area, results in run.areas.items()]
     if run.unselected:
         lines.append(f"{'Not selected':<20}{', '.join(run.unselected)}")
+    if graded := run.areas.get(Area.GUARANTEES):
+        lines += ["", *(f"{one.name:<20}{_grade_line(one)}" for one in graded)]
     if causes := run.causes:
         lines += ["", *map(_line, causes)]
     if any(cause.example for cause in causes):
@@ -110,6 +112,7 @@ def report_files(run: Run) -> dict[str, str | bytes]:
                 "region": one.region,
                 "name": one.name,
                 "status": one.status,
+                **({"grade": one.grade} if one.grade else {}),
                 "evidence": one.evidence.text,
                 "duration_s": round(one.duration_s, 3),
                 "differences": [_entry(each) for each in one.evidence.differences],
@@ -125,8 +128,22 @@ def report_files(run: Run) -> dict[str, str | bytes]:
     }
 
 
+def _area_tally(results: Sequence[Result]) -> str:
+    """Count the outcomes of one area, or the grades of the guarantees."""
+    grades = [one.grade for one in results]
+    counts = (f"{grades.count(grade)} {grade}" for grade in Grade if grade in grades)
+    return ", ".join(counts) or tally(results)
+
+
+def _grade_line(result: Result) -> str:
+    if result.grade is not Grade.NOT_CHECKED:
+        return str(result.grade)
+    reason = result.evidence.text.removeprefix("Not checked").lstrip(",. ").split(". There was")[0]
+    return f"{result.grade}{', ' if reason.startswith('because') else '. '}{reason.rstrip('.')}"
+
+
 def _line(cause: Cause) -> str:
-    is_unproven = cause.example and cause.status is Status.WARNING
+    is_unproven = cause.example and cause.status is Status.WARNING and rule_of(cause.example.name)
     remark = " Amazon's behavior is unknown." if is_unproven else ""
     is_long = cause.example and len(cause.text) > _EXAMPLE_LENGTH_MAX
     text = f"{cause.text[:_EXAMPLE_LENGTH_MAX]}..." if is_long else cause.text
@@ -145,7 +162,7 @@ def _overview(results: Sequence[Result]) -> tuple[Status, str]:
     """Summarize results as their most urgent outcome and a few words."""
     briefs = dict.fromkeys(one.evidence.brief for one in results if one.evidence.brief)
     is_uniform = len({one.status for one in results}) == 1
-    text = ", ".join(briefs) if briefs and is_uniform else tally(results)
+    text = ", ".join(briefs) if briefs and is_uniform else _area_tally(results)
     return min(results, key=lambda one: one.status.rank).status, text
 
 
@@ -164,6 +181,7 @@ def _page(run: Run) -> str:
     environment.filters.update(
         cell=format_cell, is_numeric=is_numeric, overview=_overview, tally=tally, code=_with_code
     )
+    environment.filters.update(area_tally=_area_tally)
     environment.globals.update(rule_of=rule_of)
     package = files("rucket_platform")
     shared, style, template = (

@@ -78,6 +78,10 @@ class Requirements:
         is_chosen = not self.only or bool(_find(self.only, *names))
         return check.area in _PREREQUISITES or (is_chosen and not _find(self.skipped, *names))
 
+    def skips(self, area: Area) -> bool:
+        """Return whether the user has excluded a whole area by name."""
+        return bool(_find(self.skipped, area))
+
     def accepts(self, name: str) -> bool:
         """Return whether the user accepts a difference."""
         return bool(_find(self.accepted, name))
@@ -98,6 +102,10 @@ class Requirements:
         is_required = _find(self.required, check.name) or (
             _find(self.required, check.area) and not self.accepts(check.name)
         )
+        if check.area is Area.GUARANTEES and evidence.differences:
+            if not is_required and evidence.status is Status.WARNING:
+                return evidence  # The store has not promised the guarantee.
+            evidence = replace(evidence, status=Status.FAILED)
         differences = (
             replace(one, status=self.status_of(one.name)) for one in evidence.differences
         )
@@ -126,8 +134,8 @@ class Requirements:
         return evidence
 
     def _is_focus(self, check: Check) -> bool:
-        """Return whether the user has selected a protection, which must then not pass untested."""
-        return check.area is Area.PROTECTION and bool(self.only)
+        """Return whether the user has selected a check that must then not pass untested."""
+        return check.area in {Area.PROTECTION, Area.GUARANTEES} and bool(self.only)
 
     def review(self, results: Sequence[Result], unselected: Sequence[Check]) -> Evidence | None:
         """Warn about accepted names that no longer hide anything, or that are misspelled."""

@@ -24,6 +24,7 @@ class Area(StrEnum):
     REDUNDANCY = "Redundancy"
     DECLARATIONS = "Declared settings"
     REPLICATION = "Replication"
+    GUARANTEES = "Guarantees"
     BACKUPS = "Backups"
     CANARY = "Canary"
     BEHAVIOR = "S3 behavior"
@@ -56,6 +57,14 @@ class Status(StrEnum):
         return self not in {Status.PASSED, Status.NOT_APPLICABLE}
 
 
+class Grade(StrEnum):
+    """What a run has shown about a guarantee. Its `Status` says whether that fails the run."""
+
+    BROKEN = "broken"
+    KEPT = "kept"
+    NOT_CHECKED = "not checked"
+
+
 @dataclass(frozen=True, slots=True)
 class Difference:
     """One way in which a store differs from S3. A requirements file can accept it by name.
@@ -80,6 +89,7 @@ class Evidence:
         files: Additional files for the report folder, by name.
         differences: All reasons for a failure, if the check can name them.
         is_unfinished: Whether the time ran out before the check had finished.
+        grade: Applies only to the check of a guarantee.
     """
 
     text: str
@@ -89,6 +99,7 @@ class Evidence:
     files: Mapping[str, bytes] = field(default_factory=dict)
     differences: tuple[Difference, ...] = ()
     is_unfinished: bool = False
+    grade: Grade = Grade.NOT_CHECKED
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +147,11 @@ class Result:
     def status(self) -> Status:
         """The check's outcome."""
         return self.evidence.status
+
+    @property
+    def grade(self) -> Grade | None:
+        """The grade, if the check is about a guarantee."""
+        return self.evidence.grade if self.area is Area.GUARANTEES else None
 
     @property
     def title(self) -> str:

@@ -217,7 +217,8 @@ class Runner:
             return Evidence(self.silence, check.on_timeout if is_inconclusive else Status.FAILED)
         if started_s is None:
             text = "Earlier checks used up the time."
-            return Evidence(text, Status.UNCHECKED, is_unfinished=True)
+            status = Status.WARNING if check.on_timeout is Status.WARNING else Status.UNCHECKED
+            return Evidence(text, status, is_unfinished=True)
         text = f"The check timed out after {time.monotonic() - started_s:.0f} s."
         is_fault = check.on_timeout is Status.FAILED
         return Evidence(text, check.on_timeout, is_unfinished=not is_fault)

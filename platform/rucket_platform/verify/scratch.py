@@ -66,7 +66,7 @@ class Space:
 
 @dataclass(frozen=True, slots=True)
 class _Item:
-    """A bucket, an account or an object (named `BUCKET/KEY`) in one region."""
+    """A bucket, an account, a user or an object (named `BUCKET/KEY`) in one region."""
 
     kind: str
     name: str
@@ -187,6 +187,17 @@ class Scratch:
             raise CheckEnded(text, Status.UNCHECKED) from None
         return name
 
+    def reserve(self, kind: str, home: Region, *, is_protected: bool = False) -> str:
+        """Return the name for a `bucket` or an IAM `user` that the caller creates."""
+        name = self._record(kind, home)
+        if is_protected:
+            self._protected.add(name)
+        return name
+
+    def release(self, name: str) -> None:
+        """Forget a reserved name, because the store has refused to create it."""
+        self._forget(name)
+
     def object_key(self, bucket: str, regions: list[Region]) -> str:
         """Return a new key in a stack's own bucket, which the cleanup erases in these regions."""
         with self._lock:
@@ -255,7 +266,7 @@ class Scratch:
             f"{kinds.count(kind)} {kind}{'s' * (kinds.count(kind) > 1)}"
             for kind in dict.fromkeys(kinds)
         )
-        witness = "Every region" if self._subject.replicates else "The store"
+        witness = "Every region" if self._subject.sites else "The store"
         text = f"The run deleted its {counts}. {witness} confirmed the deletion."
         return Evidence(text, brief=f"{counts} deleted, nothing left")
 
@@ -297,7 +308,8 @@ class Scratch:
         with self._lock:
             self._require_running()
             name = f"{self.prefix}{next(self._numbers)}"
-            for region in self._subject.regions if self._subject.replicates else (home,):
+            unreached = [one for one in self._subject.further_sites if not one.responding]
+            for region in [one for one in self._subject.sites if one not in unreached] or [home]:
                 self._remaining[_Item(kind, name, region, region is not home)] = "no response"
             return name
 
@@ -357,6 +369,8 @@ class Scratch:
     def _exists(self, item: _Item, connection: Connection) -> bool:
         if item.kind == "account":
             return AdminClient(connection).find_user(item.name) is not None
+        if item.kind == "user":
+            return _has_user(connection, item.name)
         if item.kind == "object":
             return self._buckets(connection).has_versions(*item.name.split("/"))
         return self._buckets(connection).exists(item.name)
@@ -364,6 +378,10 @@ class Scratch:
     def _delete(self, item: _Item, connection: Connection, *, is_last_chance: bool) -> None:
         if item.kind == "object":
             self._buckets(connection).erase_prefix(*item.name.split("/"))
+            return
+        if item.kind == "user":
+            with IamClient(connection) as iam:
+                iam.delete_user(item.name)
             return
         if item.kind == "bucket":
             buckets = self._buckets(connection)
@@ -382,6 +400,11 @@ class Scratch:
                 reason = "its key was revoked, but it owns buckets. See `rucket admin bucket list`"
                 raise ResourceRefused(reason) from None
             _delete_own_buckets(_with_key(connection, key), self._note_response)
+
+
+def _has_user(connection: Connection, name: str) -> bool:
+    with IamClient(connection) as iam:
+        return iam.call_if_exists("get_user", UserName=name) is not None
 
 
 def _with_key(connection: Connection, key: AccessKeyPair) -> Connection:

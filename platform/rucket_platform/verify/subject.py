@@ -65,6 +65,7 @@ class Subject:
 
     Attributes:
         resources: The resources in the stack's state, which contain secrets.
+        further_sites: The other sites of the store behind an endpoint.
     """
 
     name: str
@@ -73,6 +74,12 @@ class Subject:
     load_balancers: tuple[Connection, ...] = ()
     buckets: tuple[DeclaredBucket, ...] = ()
     resources: Sequence[Mapping[str, Any]] = field(default=(), repr=False, compare=False)
+    further_sites: tuple[Region, ...] = ()
+
+    @property
+    def sites(self) -> tuple[Region, ...]:
+        """The regions or sites that replicate all buckets to each other, if there are any."""
+        return (*self.regions, *self.further_sites) if self.replicates or self.further_sites else ()
 
     @property
     def is_stack(self) -> bool:

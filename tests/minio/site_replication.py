@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from rucket_platform.clients.connection import Connection
 from tests.minio.programs import Mc, running_minio
-from tests.support.distant_sites import ALLOW_ALL, Sites, delayed_ports, distant_rucket
 from tests.support.polling import wait_until
+from tests.verify.distant_sites import ALLOW_ALL, Sites, delayed_ports, distant_rucket
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

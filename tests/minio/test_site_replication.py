@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from tests.minio.site_replication import distant_minio
-from tests.support.distant_sites import ALLOW_ALL
+from tests.verify.distant_sites import ALLOW_ALL
 
 
 def test_the_breaches_of_site_replication_are_findings(tmp_path: Path) -> None:

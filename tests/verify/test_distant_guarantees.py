@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from rucket_platform.clients.iam import IamClient
-from tests.support.distant_sites import ALLOW_ALL, distant_rucket
+from tests.verify.distant_sites import ALLOW_ALL, distant_rucket
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 _ATTEMPTS = range(4)

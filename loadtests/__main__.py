@@ -34,7 +34,6 @@ from loadtests.options import (
     add_search_options,
     address,
     load_test,
-    number,
 )
 from loadtests.outcome import read_outcome
 from loadtests.presentation import (
@@ -48,7 +47,7 @@ from loadtests.presentation import (
 from loadtests.tunnel import LOOPBACK
 from loadtests.verdict import judge
 from rucket_platform.clients.pacing import Pacer
-from rucket_platform.command_line import ExitCode, positive_int, run_command
+from rucket_platform.command_line import ExitCode, number, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.junit import junit_xml

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from loadtests.errors import LoadTestError
 from loadtests.execution import UNLIMITED_RATE, LoadTest
@@ -18,28 +16,12 @@ from loadtests.tunnel import LOOPBACK
 from loadtests.worker_processes import Placement
 from loadtests.workload import CONTENDED, PROFILES, REQUEST_NAMES
 from loadtests.workload_file import load_workload
+from rucket_platform.command_line import number as number  # noqa: PLC0414 -- a released name
 from rucket_platform.command_line import positive_int
 from rucket_platform.targets.selection import add_options
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 MASTER_PORT = 5557
 _USERS, _USERS_AT_FIXED_RATE = 16, 128
-
-
-def number(minimum: float, maximum: float) -> Callable[[str], float]:
-    """Return a parser for option values within the given limits."""
-
-    def parse(text: str) -> float:
-        with suppress(ValueError):
-            if minimum <= float(text) <= maximum:
-                return float(text)
-        raise argparse.ArgumentTypeError(f"expected a number from {minimum:,} to {maximum:,}")
-
-    return parse
-
-
 _POSITIVE = number(0.001, 10_000_000)
 
 

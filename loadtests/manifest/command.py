@@ -15,12 +15,11 @@ from rich.console import Console
 from loadtests.errors import LoadTestError
 from loadtests.manifest.checking import Findings, Thoroughness, check_objects
 from loadtests.manifest.entries import Entry, Header, read_manifest
-from loadtests.options import number
 from loadtests.verdict import Judgment, case
 from rucket_platform.clients.pacing import Pacer
 from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, retrying_client
-from rucket_platform.command_line import ExitCode
+from rucket_platform.command_line import ExitCode, number
 from rucket_platform.errors import PlatformError
 from rucket_platform.reports.content import Facts, Items, Outcome, Report, Section
 from rucket_platform.reports.folder import check_folder, write_folder

@@ -7,7 +7,7 @@ import signal
 import sys
 import threading
 import traceback
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from enum import IntEnum
 from typing import TYPE_CHECKING, NoReturn
 
@@ -15,7 +15,7 @@ from rucket_platform.errors import PlatformError
 from rucket_platform.terminal_text import escaping_output
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from types import FrameType
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -91,6 +91,18 @@ def interrupts_deferred() -> Iterator[None]:
             signal.signal(number, handler)
         if deferred:
             signal.raise_signal(deferred[0])
+
+
+def number(minimum: float, maximum: float) -> Callable[[str], float]:
+    """Return a parser for option values within the given limits."""
+
+    def parse(text: str) -> float:
+        with suppress(ValueError):
+            if minimum <= float(text) <= maximum:
+                return float(text)
+        raise argparse.ArgumentTypeError(f"expected a number from {minimum:,} to {maximum:,}")
+
+    return parse
 
 
 def positive_int(text: str) -> int:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import NGINX
 from tests.support.polling import wait_until
 
-NGINX = Path("/usr/sbin/nginx")
 PROXY = "127.0.8.1"
 """The address from which nginx connects to the console."""
 

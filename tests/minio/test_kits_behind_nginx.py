@@ -13,9 +13,9 @@ from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.targets.local_server import local_server
 from tests.minio.programs import find_program, running_minio
+from tests.support.canary_process import DELETED, running_canary
 from tests.support.load_command import run_load
 from tests.support.virtual_hosts import DOMAIN, logged_requests, resolve_domain, virtual_hosts_only
-from tests.watch.test_command import _DELETED, _running
 
 pytestmark = pytest.mark.slow
 
@@ -119,6 +119,8 @@ def test_a_load_at_a_quarter_of_the_limit_passes(store, endpoint, variables, tmp
 def test_the_canary_writes_reads_and_deletes(endpoint, variables, tmp_path):
     command = ["-m", "rucket_platform.ctl", "watch", "--endpoint", endpoint]
 
-    with _running(command, tmp_path, _DELETED % "default", env=os.environ | variables) as process:
+    with running_canary(
+        command, tmp_path, DELETED % "default", env=os.environ | variables
+    ) as process:
         process.terminate()
         assert process.wait() == 0

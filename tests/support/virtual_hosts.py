@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.console.nginx import NGINX
+from tests.support.paths import NGINX
 from tests.support.polling import wait_until
 from tests.support.server import free_ports
 

@@ -14,8 +14,8 @@ import pytest
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.s3 import Buckets
+from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.clients.watchdog import Watchdog
-from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.verify import time_limits
 from rucket_platform.verify.__main__ import main
 from rucket_platform.wait import wait_until

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from rucket_platform.clients.s3 import Buckets
-from rucket_platform.s3model.transport import Reply, Transport
+from rucket_platform.clients.transport import Reply, Transport
 from rucket_platform.targets.local_server import local_server
 from rucket_platform.verify.__main__ import main
 from rucket_platform.verify.guarantees import examination

@@ -18,16 +18,16 @@ from hypothesis.internal.conjecture import providers
 
 from conformance import exploration
 from conformance.__main__ import main as conformance
-from rucket_platform.clients import retries
+from rucket_platform.clients import retries, signing
 from rucket_platform.clients.s3 import Buckets, s3_client
-from rucket_platform.s3model import scripts, signing, ways
+from rucket_platform.clients.transport import NoResponse, Transport
+from rucket_platform.s3model import scripts, ways
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
 from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.random_programs import random_program
 from rucket_platform.s3model.steps import Audit, Needs, Program, step
-from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.verify import s3_checks
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner

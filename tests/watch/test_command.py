@@ -4,10 +4,7 @@ import json
 import os
 import random
 import shutil
-import subprocess
-import sys
-from contextlib import contextmanager, suppress
-from urllib.request import ProxyHandler, build_opener
+from contextlib import suppress
 
 import msgspec
 import psutil
@@ -15,10 +12,9 @@ import pytest
 
 from rucket_platform.errors import TargetError
 from rucket_platform.image.packages import canary_files
-from rucket_platform.wait import wait_until
 from rucket_platform.watch.__main__ import main
 from rucket_platform.watch.config import parse_config
-from tests.support.server import free_ports
+from tests.support.canary_process import DELETED, running_canary
 
 _REGION = {
     "name": "eu",
@@ -27,29 +23,6 @@ _REGION = {
     "secret_key": "s3cret",
 }
 _CONFIG = {"bucket": "probes", "regions": [_REGION]}
-_DELETED = 'rucket_canary_checks_total{check="delete",region="%s",result="passed"}'
-
-
-@contextmanager
-def _running(arguments, directory, series, **options):
-    """Run a canary until a series is positive, and then yield its process."""
-    address = f"127.0.0.1:{free_ports(1)[0]}"
-    arguments = [*arguments, f"--state={directory}/state", f"--listen={address}", "--interval=0.1"]
-
-    def is_positive():
-        assert process.poll() is None
-        opener = build_opener(ProxyHandler({}))
-        with suppress(OSError), opener.open(f"http://{address}/metrics") as response:
-            text = response.read().decode()
-            return series in text and f"{series} 0.0" not in text
-        return False
-
-    with subprocess.Popen([sys.executable, *arguments], cwd=directory, **options) as process:
-        try:
-            wait_until(is_positive, timeout_s=120, description=series)
-            yield process
-        finally:
-            process.kill()
 
 
 @pytest.mark.slow
@@ -59,7 +32,7 @@ def test_a_loss_is_found_after_the_canary_was_killed(target, s3, tmp_path):
     environment["AWS_SECRET_ACCESS_KEY"] = target.accounts[0].secret_access_key
     environment["AWS_CONFIG_FILE"] = os.devnull
     command = ["-m", "rucket_platform.ctl", "watch", "--endpoint", target.endpoint]
-    with _running(command, tmp_path, _DELETED % "default", env=environment) as process:
+    with running_canary(command, tmp_path, DELETED % "default", env=environment) as process:
         assert psutil.Process(process.pid).memory_info().rss < 100 * 2**20
     file = tmp_path / "state" / "manifest.json"
     manifest = json.loads(file.read_text())
@@ -67,7 +40,7 @@ def test_a_loss_is_found_after_the_canary_was_killed(target, s3, tmp_path):
     s3.delete_object(Bucket="rucket-canary", Key=f"canary/{manifest['instance']}/{name}")
 
     lost = 'rucket_canary_damaged_objects{kind="lost",region="renamed"}'
-    with _running([*command, "--name=renamed"], tmp_path, lost, env=environment) as process:
+    with running_canary([*command, "--name=renamed"], tmp_path, lost, env=environment) as process:
         process.terminate()
         assert process.wait() == 0
 
@@ -91,7 +64,7 @@ main()
 """
     with (
         (tmp_path / "config.json").open() as file,
-        _running(["-c", program, "--config=-"], tmp_path, _DELETED % "eu", stdin=file),
+        running_canary(["-c", program, "--config=-"], tmp_path, DELETED % "eu", stdin=file),
     ):
         assert config.regions[0].secret_key not in (tmp_path / "state/manifest.json").read_text()
 

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pytest
 
-from rucket_platform.s3model.transport import Reply
+from rucket_platform.clients.transport import Reply
 from rucket_platform.watch.canary import INTERVAL_S, Canary
 from rucket_platform.watch.config import Config, Region
 from rucket_platform.watch.region_probe import ROUNDS_PER_PASS

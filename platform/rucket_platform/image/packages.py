@@ -25,7 +25,7 @@ _PIP_TIMEOUT_S = 600
 _CANARY_MODULES = (
     *("__init__.py", "errors.py", "command_line.py", "terminal_text.py"),
     *("clients/ca_certificates.py", "clients/connection.py", "clients/outbound_proxy.py"),
-    *("clients/retries.py", "s3model/signing.py", "s3model/transport.py", "watch/*.py"),
+    *("clients/retries.py", "clients/signing.py", "clients/transport.py", "watch/*.py"),
     "targets/endpoint_check.py",
 )
 _METADATA = """Metadata-Version: 2.4

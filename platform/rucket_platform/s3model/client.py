@@ -26,13 +26,13 @@ from botocore.parsers import ResponseParserError, ResponseParserFactory
 from botocore.serialize import create_serializer
 from botocore.session import Session
 
+from rucket_platform.clients import signing
 from rucket_platform.clients.retries import may_have_applied
+from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.clients.watchdog import Watchdog
-from rucket_platform.s3model import signing
 from rucket_platform.s3model.means import Means
 from rucket_platform.s3model.model.content import checksum_of
 from rucket_platform.s3model.model.exchange import Response
-from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from botocore import xform_name
 
-from rucket_platform.s3model import signing
+from rucket_platform.clients import signing
 from rucket_platform.s3model.model.content import Content
 from rucket_platform.s3model.model.exchange import Exchange
 from rucket_platform.s3model.model.rules import RULES

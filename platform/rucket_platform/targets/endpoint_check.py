@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
 from rucket_platform.clients.retries import Cause, classify
+from rucket_platform.clients.signing import Signer, in_header, prepare
+from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.errors import TargetError
-from rucket_platform.s3model.signing import Signer, in_header, prepare
-from rucket_platform.s3model.transport import NoResponse, Transport
 
 if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection

@@ -13,15 +13,15 @@ from urllib.parse import quote, urlencode
 from xml.etree import ElementTree as ET
 
 from rucket_platform.clients.connection import Connection
-from rucket_platform.s3model.signing import Signer, in_header, prepare
-from rucket_platform.s3model.transport import NoResponse, Transport
+from rucket_platform.clients.signing import Signer, in_header, prepare
+from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.targets.endpoint_check import EndpointUnchecked, WrongEndpoint, check_endpoint
 
 if TYPE_CHECKING:
     import threading
     from collections.abc import Callable, Mapping
 
-    from rucket_platform.s3model.transport import Reply
+    from rucket_platform.clients.transport import Reply
     from rucket_platform.watch.config import Region
 
 UNCLEANED_WRITES_MAX = 200

@@ -15,9 +15,9 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
 
 from rucket_platform.clients.retries import Cause, Retries, classify
+from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.histories.regions.workload.documents import element
 from rucket_platform.histories.regions.workload.sites import Credentials, Response
-from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.verify.results import CheckEnded, Status
 from rucket_platform.verify.runner import in_background
 

@@ -1,28 +1,12 @@
 """Every scheduled request is accounted for, whether or not it finishes."""
 
-import gevent
 import pytest
 
-from loadtests.generator.engine import Engine
 from loadtests.generator.meter import Meter, Request, RequestFailed
 from loadtests.generator.transport import S3Error
 from loadtests.plan import Period
-from loadtests.recording import Stall, merged
-
-
-def measure(work, period):
-    engine = Engine(work)
-
-    def serve():
-        while True:
-            engine.serve()
-
-    user = gevent.spawn(serve)
-    try:
-        engine.measure(period)
-    finally:
-        user.kill()
-    return merged(work.meter.recording.totals().values())
+from loadtests.recording import Stall
+from tests.unit.loadtests.generator.measuring import measure
 
 
 def test_a_response_that_never_ends_counts_along_with_its_queue(store, context_for):

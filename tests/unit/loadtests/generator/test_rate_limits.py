@@ -21,7 +21,7 @@ from rucket_platform.clients import retries
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.pacing import Pacer
 from rucket_platform.clients.s3 import retrying_client
-from tests.unit.loadtests.generator.test_engine import measure
+from tests.unit.loadtests.generator.measuring import measure
 
 RATE = 50
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket_platform.clients.connection import Connection
-from rucket_platform.s3model.transport import NoResponse, Transport
+from rucket_platform.clients.transport import NoResponse, Transport
 from tests.support.certificates import write_certificate
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -70,7 +70,7 @@ def test_a_connection_is_reused_until_the_server_closes_it(serve):
 
 
 def test_a_connection_that_has_been_idle_for_long_is_not_reused(serve, monkeypatch):
-    monkeypatch.setattr("rucket_platform.s3model.transport.IDLE_S_MAX", 0)
+    monkeypatch.setattr("rucket_platform.clients.transport.IDLE_S_MAX", 0)
     server = serve([OK, b""], [OK])
 
     assert [server.send().body, server.send().body] == [b"ok", b"ok"]

@@ -2,12 +2,15 @@
 
 import json
 import secrets
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.iam import role
 from rucket_platform.provider.iam.group import IamGroupKind
 from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
 from rucket_platform.provider.iam.policy import IamPolicyKind
@@ -190,3 +193,36 @@ def test_undeclared_attachments_of_a_user_stay_until_they_are_declared(connectio
     assert kind.diff(state, inputs | {"policies": []}) == {"policies": Effect.UPDATE}
     kind.update(shared, state, inputs | {"policies": []})
     assert iam.call("list_attached_user_policies", UserName=shared)["AttachedPolicies"] == []
+
+
+@pytest.mark.parametrize("worker_count", [1, 2])
+def test_roles_may_trust_each_other_and_themselves(connection, name, worker_count):
+    kind, names = IamRoleKind(connection), [f"{name}-a", f"{name}-b"]
+    trust = trusting([f"role/{each}" for each in names])
+    roles = [{"role": each, "trust_policy": trust, "max_session_s": 3600} for each in names]
+
+    with ThreadPoolExecutor(worker_count) as pool:
+        created = list(pool.map(kind.create, roles))
+
+    for (identifier, state), inputs in zip(created, roles, strict=True):
+        assert drift(kind, identifier, state, inputs) == {}
+    for identifier, state in created:
+        kind.delete(identifier, state)
+
+
+def test_a_role_waits_for_a_user_that_it_trusts_by_arn(connection, iam, name, monkeypatch):
+    users, roles = IamUserKind(connection), IamRoleKind(connection)
+    waits = []
+
+    def create_user(_seconds):
+        waits.append(users.create({"user": name, "key_count": 0}))
+
+    monkeypatch.setattr(role, "time", SimpleNamespace(sleep=create_user))
+    trust = trusting(f"arn:aws:iam::{iam.account_id}:user/rucket-stack/{name}")
+    inputs = {"role": name, "trust_policy": trust, "max_session_s": 3600}
+
+    _, state = roles.create(inputs)
+
+    assert (len(waits), drift(roles, name, state, inputs)) == (1, {})
+    roles.delete(name, state)
+    users.delete(name, {})

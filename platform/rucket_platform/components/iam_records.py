@@ -102,8 +102,9 @@ class IamRecords:
             boundary=role.boundary,
             tags=role.tags,
         )
-        # A trust policy may name a role that is declared later and does not exist yet.
-        opts = self._options_depending_on([*role.policies, role.boundary], role.principals)
+        # Roles may trust each other, so a role creates the roles that it trusts instead of waiting.
+        principals = [each for each in role.principals if not each.startswith("role/")]
+        opts = self._options_depending_on([*role.policies, role.boundary], principals)
         resource = IamRole(f"{self._prefix}/{role.name}", args, opts)
         self.resources[f"role/{role.name}"] = resource
         self.role_arns[role.name] = resource.arn

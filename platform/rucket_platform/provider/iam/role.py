@@ -2,13 +2,18 @@
 
 The principals `root`, `user/NAME`, `role/NAME` and `oidc-provider/HOST` in a trust policy are
 expanded to ARNs here, because only the server knows the account ID.
+
+The server refuses to trust a role that does not exist. Roles may trust each other, so every role
+is first created with a trust policy that allows nobody.
 """
 
 from __future__ import annotations
 
 import json
+import time
 from typing import TYPE_CHECKING
 
+from rucket_platform.errors import AdminApiError
 from rucket_platform.provider.iam.attributes import (
     Permissions,
     apply_tags,
@@ -16,13 +21,18 @@ from rucket_platform.provider.iam.attributes import (
 )
 from rucket_platform.provider.iam.record import IamRecordKind
 from rucket_platform.topology import IAM_PATH
-from rucket_platform.topology.iam_model import with_principal_arns
+from rucket_platform.topology.iam_model import Role, with_principal_arns
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket_platform.clients.iam import IamClient
     from rucket_platform.provider.properties import Properties
+
+_PRINCIPAL_WAIT_S = 60
+_TRUST_IN_NOBODY = json.dumps(
+    {"Statement": [{"Effect": "Deny", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}]}
+)
 
 
 class IamRoleKind(IamRecordKind):
@@ -40,11 +50,42 @@ class IamRoleKind(IamRecordKind):
         return None if found is None else dict(found["Role"])
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
-        trust = json.dumps(with_principal_arns(inputs["trust_policy"], iam.account_id))
-        created = iam.call(
-            "create_role", RoleName=inputs["role"], Path=IAM_PATH, AssumeRolePolicyDocument=trust
-        )
+        try:
+            created = iam.call(
+                "create_role",
+                RoleName=inputs["role"],
+                Path=IAM_PATH,
+                AssumeRolePolicyDocument=_TRUST_IN_NOBODY,
+            )
+        except AdminApiError as error:
+            # The deployment may have just created this role for another role that trusts it.
+            if error.code != "EntityAlreadyExists" or not (
+                found := self._find(iam, inputs["role"])
+            ):
+                raise
+            return found
         return dict(created["Role"])
+
+    def _apply_trust(self, iam: IamClient, inputs: Properties) -> None:
+        """Store the trust policy, after creating the missing roles of the stack that it names.
+
+        The resource of each such role adopts it later. A principal that is named by its ARN may
+        still be on its way from this deployment or another region, so the request is repeated.
+        """
+        for principal in Role(inputs["role"], inputs["trust_policy"]).principals:
+            entity_type, _, name = principal.partition("/")
+            if entity_type == "role" and self._find(iam, name) is None:
+                self._create(iam, {"role": name})
+        trust = json.dumps(with_principal_arns(inputs["trust_policy"], iam.account_id))
+        for remaining_s in range(_PRINCIPAL_WAIT_S, -1, -1):
+            try:
+                iam.call("update_assume_role_policy", RoleName=inputs["role"], PolicyDocument=trust)
+            except AdminApiError as error:
+                if not remaining_s or "before you store the policy" not in str(error):
+                    raise
+                time.sleep(1)
+            else:
+                return
 
     def _observe(self, iam: IamClient, record: Properties, inputs: Properties) -> Properties:
         permissions = Permissions(iam, "role", record["RoleName"])
@@ -66,8 +107,7 @@ class IamRoleKind(IamRecordKind):
         # A boundary is set before the policies that it limits, and removed after them.
         if boundary is not None:
             permissions.put_boundary(boundary)
-        trust = json.dumps(with_principal_arns(inputs["trust_policy"], iam.account_id))
-        iam.call("update_assume_role_policy", RoleName=name, PolicyDocument=trust)
+        self._apply_trust(iam, inputs)
         iam.call(
             "update_role",
             RoleName=name,

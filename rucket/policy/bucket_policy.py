@@ -36,6 +36,7 @@ from rucket.policy.policy_conditions import (
     Condition,
     ConditionContext,
     UnknownOperatorError,
+    UnknownValueError,
     lookup,
     parse_condition,
 )
@@ -120,6 +121,12 @@ class Principals(NamedTuple):
         """
         if self.is_wildcard:
             return PrincipalMatch.DIRECT
+        if requester.identity is not None:
+            caller_arn, arn = requester.arns_with_id
+            if caller_arn in self.names:
+                return PrincipalMatch.DIRECT
+            if arn in self.names:
+                return PrincipalMatch.ROLE
         if generation:
             if with_generation(requester.caller_arn, generation) in self.names:
                 return PrincipalMatch.DIRECT
@@ -187,21 +194,31 @@ class Statement(NamedTuple):
     def covers(self, resource: str, context: ConditionContext, find: Lookup) -> bool:
         """Returns whether the resource and the conditions of this statement match a request.
 
+        An element that depends on an unknown value matches in a Deny, but not in an Allow.
+
         Args:
             resource: ``bucket`` or ``bucket/key`` for a bucket policy, and otherwise an ARN.
             find: Looks up the values of policy variables.
         """
-        for pattern in self.resources:
-            if pattern.matches(resource, find):
-                if self.excludes_resources:
+        try:
+            for pattern in self.resources:
+                if pattern.matches(resource, find):
+                    if self.excludes_resources:
+                        return False
+                    break
+            else:
+                if not self.excludes_resources:
                     return False
-                break
-        else:
-            if not self.excludes_resources:
+        except UnknownValueError:
+            if self.effect is Effect.ALLOW:
                 return False
-        for condition in self.conditions:  # noqa: SIM110 - hot path of every request
-            if not condition.holds(context):
-                return False
+        for condition in self.conditions:
+            try:
+                if not condition.holds(context):
+                    return False
+            except UnknownValueError:
+                if self.effect is Effect.ALLOW:
+                    return False
         return True
 
     @property

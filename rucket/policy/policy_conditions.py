@@ -31,6 +31,10 @@ _SECONDS = re.compile(r"[0-9]{5,12}")
 _YEAR_OR_MONTH = re.compile(r"[0-9]{4}(-[0-9]{2})?")
 
 
+class UnknownValueError(Exception):
+    """The value of a condition key has been lost, so the key is neither present nor absent."""
+
+
 class ConditionContext(Protocol):
     """The request context, which provides the values of condition keys."""
 
@@ -38,6 +42,9 @@ class ConditionContext(Protocol):
         """Returns the values of a key, or None if the request lacks the key.
 
         Key names are case-insensitive, but a tag key after the ``/`` is case-sensitive.
+
+        Raises:
+            UnknownValueError: The key is a tag of a version whose tags are unknown.
         """
         ...
 

@@ -234,6 +234,12 @@ class Requester:
         return self.account_id or self.canonical_id
 
     @cached_property
+    def arns_with_id(self) -> tuple[str, str]:
+        """`caller_arn` and `arn` as a stored Allow statement binds them to an IAM user or role."""
+        holder_id = "" if self.identity is None else self.identity.user_id
+        return with_generation(self.caller_arn, holder_id), with_generation(self.arn, holder_id)
+
+    @cached_property
     def principal_names(self) -> frozenset[str]:
         """All names by which a policy may refer to the requester."""
         if self.is_anonymous:

@@ -53,7 +53,7 @@ from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object, commit_to_bucket
 from rucket.state.commands import ObjectChanges, PutObject
 from rucket.state.outcomes import Committed
-from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES, history_of_copy
 from rucket.state.versions.object_lock import NO_RETENTION, is_stricter
 from rucket.state.versions.object_versions import VERSIONING_ENABLED, find_version, name_of
 from rucket.state.versions.placement import placement_group
@@ -156,7 +156,7 @@ class LocalTarget:
             home_region=context.settings.region,
             replication_status=origin,
             restoration=None,
-            history=None,
+            history=history_of_copy(metadata),
         )
         command = PutObject(
             commit_id=new_commit_id(context, is_replicated=False),

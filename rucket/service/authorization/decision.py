@@ -63,7 +63,7 @@ from rucket.policy.identity_policy import (
     decide_by_policies,
     is_unconditionally_allowed,
 )
-from rucket.policy.policy_conditions import ContextWithValues
+from rucket.policy.policy_conditions import ContextWithValues, UnknownValueError
 from rucket.policy.requester import Requester, SessionKind
 from rucket.service.authorization.earlier_states import (
     EarlierPrincipal,
@@ -72,6 +72,7 @@ from rucket.service.authorization.earlier_states import (
     states_of_incarnations,
 )
 from rucket.service.authorization.key_spellings import restricted_spellings
+from rucket.state.regions.causality import UNKNOWN_TAGS, change_timestamps
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -335,6 +336,8 @@ class _ResourceContext(msgspec.Struct):
     def values(self, key: str) -> Sequence[str] | None:
         name = key.lower()
         if name.startswith(EXISTING_TAG) and self.metadata is not None:
+            if UNKNOWN_TAGS in change_timestamps(self.metadata):
+                raise UnknownValueError(key)
             value = self.metadata.tags.get(key[len(EXISTING_TAG) :])
         elif name in _RESOURCE_ACCOUNT:
             value = self._owner_account()

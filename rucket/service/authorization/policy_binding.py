@@ -6,17 +6,21 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import MalformedPolicy
 from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
+from rucket.state.access.repetitions import is_same_policy
 from rucket.state.iam.generations import bind_generations, find_abandoned_grant
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 
-def bind_bucket_policy(snapshot: Snapshot, document: bytes, replaced: bytes | None = None) -> bytes:
+def bind_bucket_policy(
+    snapshot: Snapshot, document: bytes, replaced: bytes | None = None, *, to_ids: bool = False
+) -> bytes:
     """Returns the stored form of a valid bucket policy.
 
     Args:
         replaced: The bucket's current policy, in its stored form.
+        to_ids: See `bind_generations`.
 
     Raises:
         MalformedPolicy: The result is too large, or the policy repeats a grant to a deleted user
@@ -29,6 +33,9 @@ def bind_bucket_policy(snapshot: Snapshot, document: bytes, replaced: bytes | No
             "policy, or create it before you store the policy."
         )
     stored = bind_generations(snapshot, document)
+    # A repeated policy keeps its form, because a write could undo a revocation in another region.
+    if to_ids and not is_same_policy(replaced, stored):
+        stored = bind_generations(snapshot, document, to_ids=True)
     if len(stored) > POLICY_SIZE_BYTES_MAX:
         raise MalformedPolicy(
             "Normalized policy document exceeds the maximum allowed size of 20 KB."

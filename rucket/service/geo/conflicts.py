@@ -19,6 +19,7 @@ from rucket.service.geo.setting_conflicts import SettingConflictView, list_setti
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
+from rucket.state.regions.causality import history_of_copy
 from rucket.state.regions.registers import (
     RegisterKind,
     find_register,
@@ -177,7 +178,9 @@ async def restore_conflict(
         new_commit_id(context),
         bucket.bucket_id,
         key,
-        msgspec.structs.replace(metadata, home_region=context.settings.region, history=None),
+        msgspec.structs.replace(
+            metadata, home_region=context.settings.region, history=history_of_copy(metadata)
+        ),
         content,
         shares_blobs=bool(content.extents),
         bucket_name=bucket.name,

@@ -24,6 +24,7 @@ from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.versions import ATTEMPTS_MAX, written_version_id
 from rucket.state.commands import PutObject, WriteCondition
 from rucket.state.outcomes import Committed
+from rucket.state.regions.causality import history_of_copy
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
 from rucket.state.versions.object_versions import VERSIONING_SUSPENDED, has_other_null_version
@@ -124,7 +125,7 @@ def _command(
             retention=defaults.retention,
             home_region=context.settings.region,
             replication_status=ReplicationStatus(),
-            history=None,
+            history=history_of_copy(source),
         ),
         content=content,
         condition=(

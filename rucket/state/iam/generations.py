@@ -9,6 +9,9 @@ and applies only to that generation. Unlike an ID, a generation is known before 
 and a policy without generations is valid. A deletion changes no policy, so it cannot conflict with
 a change to that policy in another region. Deny statements match by name.
 
+Two regions can give one name to different holders, who then have the same generation. A store with
+regions therefore names an existing holder as ``ARN#ID`` instead.
+
 Source: IAM User Guide, "AWS JSON policy elements: Principal".
 """
 
@@ -46,7 +49,7 @@ DELETED_PREFIX: Final = "arn:aws:iam::aws:deleted/"
 
 _DIGEST_LENGTH: Final = 16
 _NAME: Final = r"([\w+=,.@-]+)"
-_GENERATION: Final = r"(?:#([0-9a-f]+))?"
+_GENERATION: Final = r"(?:#(\w+))?"
 _PRINCIPALS: Final = (
     re.compile(rf"(arn:aws:iam::([0-9]{{12}}):(user|role)/(?:.*/)?{_NAME}){_GENERATION}"),
     re.compile(rf"(arn:aws:sts::([0-9]{{12}}):assumed-(role)/{_NAME}/[^/#]+){_GENERATION}"),
@@ -79,18 +82,27 @@ def generation_of(snapshot: Snapshot, name: Name, holder_id: str) -> str:
     return others and hashlib.sha256(others.encode()).hexdigest()[:_DIGEST_LENGTH]
 
 
-def bind_generations(snapshot: Snapshot, document: bytes, skipped: Container[str] = ()) -> bytes:
-    """Returns the stored form of a valid policy. The ARNs in `skipped` are left unchanged."""
-    return _rewrite(
-        document, skipped, lambda each: with_generation(each.arn, _current(snapshot, each.name))
-    )
+def bind_generations(
+    snapshot: Snapshot, document: bytes, skipped: Container[str] = (), *, to_ids: bool = False
+) -> bytes:
+    """Returns the stored form of a valid policy. The ARNs in `skipped` are left unchanged.
+
+    With `to_ids`, a name that has a holder is bound to the holder's ID.
+    """
+
+    def bind(principal: _Principal) -> str:
+        holder_id = _holder_id(snapshot, principal.name) if to_ids else ""
+        return with_generation(principal.arn, holder_id or _current(snapshot, principal.name))
+
+    return _rewrite(document, skipped, bind)
 
 
 def resolve_generations(snapshot: Snapshot, stored: bytes, skipped: Container[str] = ()) -> bytes:
     """Returns a stored policy as clients see it, with earlier generations marked as deleted."""
 
     def resolve(principal: _Principal) -> str:
-        if principal.generation == _current(snapshot, principal.name):
+        current = _current(snapshot, principal.name)
+        if principal.generation in (current, _holder_id(snapshot, principal.name) or current):
             return principal.arn
         return DELETED_PREFIX + "/".join(principal.name)
 

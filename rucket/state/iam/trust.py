@@ -38,8 +38,11 @@ def arn_of_user(user: User) -> str:
     return f"arn:aws:iam::{user.name.partition('/')[0]}:user{user.iam.path}{user.iam.name}"
 
 
-def bind_principals(snapshot: Snapshot, document: bytes) -> TrustPolicy:
-    """Returns a valid trust policy together with the IDs of the users and roles that it allows."""
+def bind_principals(snapshot: Snapshot, document: bytes, *, to_ids: bool = False) -> TrustPolicy:
+    """Returns a valid trust policy together with the IDs of the users and roles that it allows.
+
+    `to_ids` applies to the ARNs of role sessions. See `bind_generations`.
+    """
     principal_ids = {}
     for principal in allowed_principals(json.loads(document)):
         for arn in as_list(principal["AWS"]):
@@ -49,7 +52,8 @@ def bind_principals(snapshot: Snapshot, document: bytes) -> TrustPolicy:
                 user = find_user(snapshot, qualified_user_name(match[1], match[2]))
                 if user is not None and arn_of_user(user) == arn:
                     principal_ids[arn] = user.canonical_id
-    return TrustPolicy(bind_generations(snapshot, document, principal_ids), principal_ids)
+    stored = bind_generations(snapshot, document, principal_ids, to_ids=to_ids)
+    return TrustPolicy(stored, principal_ids)
 
 
 def trust_policy_of(snapshot: Snapshot, role_id: str) -> bytes | None:

@@ -23,6 +23,12 @@ REPLICATED_MUTABLE_ATTRIBUTES: Final = ("tags", "acl", "retention", "legal_hold"
 LOCAL_MUTABLE_ATTRIBUTES: Final = ("restoration",)
 """Attributes that change in place but are not replicated, because each site has its own archive."""
 
+UNKNOWN_TAGS: Final = "/unknown-tags"
+"""The key in `VersionHistory.changed` for the time of a change to the tags that has been lost.
+
+The entry is removed when the version gets tags of that time or later.
+"""
+
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 _EMPTY_VERSION_VECTOR: Final[dict[str, int]] = {}
 
@@ -92,8 +98,23 @@ def with_causal_history(
     if not region:
         return metadata
     seen = version_vector_for_write(region, current)
-    history = VersionHistory(seen=seen) if seen else None
+    history = history_of_copy(metadata)
+    if seen:
+        history = msgspec.structs.replace(history or VersionHistory(), seen=seen)
     return msgspec.structs.replace(metadata, home_region=region, history=history)
+
+
+def history_of_copy(source: ObjectMetadata) -> VersionHistory | None:
+    """Returns the history of a new version that takes over the tags of `source`."""
+    hlc = change_timestamps(source).get(UNKNOWN_TAGS)
+    return None if hlc is None else VersionHistory(changed={UNKNOWN_TAGS: hlc})
+
+
+def without_obsolete_marks(changed: dict[str, int]) -> dict[str, int]:
+    """Returns change timestamps without `UNKNOWN_TAGS` if the tags are known again."""
+    if UNKNOWN_TAGS not in changed or changed[UNKNOWN_TAGS] > changed.get("tags", 0):
+        return changed
+    return {name: hlc for name, hlc in changed.items() if name != UNKNOWN_TAGS}
 
 
 def with_change_timestamps(
@@ -101,7 +122,7 @@ def with_change_timestamps(
 ) -> ObjectMetadata:
     """Returns a copy of `metadata` with the given attributes marked as last changed at `hlc`."""
     history = metadata.history or VersionHistory()
-    changed = {**history.changed, **dict.fromkeys(attributes, hlc)}
+    changed = without_obsolete_marks({**history.changed, **dict.fromkeys(attributes, hlc)})
     return msgspec.structs.replace(
         metadata, history=msgspec.structs.replace(history, changed=changed)
     )

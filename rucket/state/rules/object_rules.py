@@ -36,6 +36,8 @@ from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import object_growth, quota_refusal
 from rucket.state.regions.causality import (
     REPLICATED_MUTABLE_ATTRIBUTES,
+    UNKNOWN_TAGS,
+    change_timestamps,
     version_vector_for_write,
     with_causal_history,
     with_change_timestamps,
@@ -369,6 +371,7 @@ def change_attributes(
         command.region
         or (changes_lock and checks_removals(transaction))
         or _may_start_replication(command, transaction)
+        or UNKNOWN_TAGS in change_timestamps(changed)
     ):
         changed_attributes = (
             name for name in REPLICATED_MUTABLE_ATTRIBUTES if getattr(changes, name) is not None

@@ -35,6 +35,7 @@ from rucket.state.regions.causality import (
     is_newer,
     newest_timestamp,
     tie_breaker,
+    without_obsolete_marks,
 )
 from rucket.state.regions.returned_versions import record_if_returned
 from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
@@ -78,7 +79,7 @@ from rucket.state.versions.tombstones import (
     record_survival,
 )
 from rucket.state.versions.version_removal import Merge, checks_removals, revise_version
-from rucket.state.versions.withdrawn_acls import lost_acl_hlc, without_withdrawn_acl
+from rucket.state.versions.withdrawn_acls import has_lost_changes, without_withdrawn_acl
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -332,7 +333,7 @@ def _delete(
 
 def _rivals_of(snapshot: Snapshot, location: Location, new: ObjectMetadata) -> list[ObjectMetadata]:
     """Returns a remote version and the version in its place, if a lock may decide between them."""
-    if not (has_locks(new) or (new.is_null_version and lost_acl_hlc(new))):
+    if not (has_locks(new) or (new.is_null_version and has_lost_changes(new))):
         return []
     found = find_version(snapshot, *location.by_id, NULL_VERSION) if new.is_null_version else None
     return [new] if found is None else [new, found[0]]
@@ -402,7 +403,8 @@ def with_latest_changes(local: ObjectMetadata, remote: ObjectMetadata) -> Object
         for attribute in sorted({*ours, *theirs})
     }
     seen = {} if local.history is None else local.history.seen
-    return msgspec.structs.replace(local, **updates, history=VersionHistory(seen, changed))
+    history = VersionHistory(seen, without_obsolete_marks(changed))
+    return msgspec.structs.replace(local, **updates, history=history)
 
 
 def _stricter(

@@ -30,7 +30,8 @@ UNVERSIONED: Final = "/unversioned"
 """The timestamp of the last deletion of the key by a region in which the bucket was unversioned."""
 
 LOST_ACL: Final = "/lost-acl"
-"""See `rucket.state.versions.withdrawn_acls`. Null versions can have this entry too."""
+LOST_TAGS: Final = "/lost-tags"
+"""See `rucket.state.versions.withdrawn_acls`. Null versions can have these entries too."""
 
 _FORMER_OWNER: Final = "/owner/"
 """With an owner's ID, the timestamp of the key's deletion in that owner's bucket of this name."""
@@ -44,7 +45,8 @@ def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tom
     if known is None or cluster_version(snapshot) < GUARANTEES_VERSION:
         return merged
     seen = dict(merged.seen)
-    for name in (UNVERSIONED, LOST_ACL, *sorted(_former_owners(known) | _former_owners(new))):
+    owners = sorted(_former_owners(known) | _former_owners(new))
+    for name in (UNVERSIONED, LOST_ACL, LOST_TAGS, *owners):
         if hlc := max(each.seen.get(name, 0) for each in (known, new)):
             seen[name] = hlc
     return replace(merged, seen=seen, last_changes=_latest(known.last_changes, new.last_changes))

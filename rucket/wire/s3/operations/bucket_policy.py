@@ -25,7 +25,7 @@ from rucket.policy.bucket_policy import (
 )
 from rucket.service.authorization.acl_modes import is_public
 from rucket.service.authorization.policy_binding import bind_bucket_policy
-from rucket.service.identity.policy_principals import require_principals
+from rucket.service.identity.policy_principals import binds_to_ids, require_principals
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
@@ -43,7 +43,7 @@ _NO_CONTENT = 204
 
 
 async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
-    """Returns the policy as it was uploaded, unless it names a reused or deleted user or role."""
+    """Returns the policy as it was uploaded, unless its users or roles had to be rewritten."""
     bucket = bucket_of(context, request, "GetBucketPolicy")
     document = bucket.configurations.get(POLICY)
     if document is not None:
@@ -76,7 +76,8 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
                 "bucket."
             )
         with context.index.snapshot() as snapshot:
-            stored = bind_bucket_policy(snapshot, document, bucket.configurations.get(POLICY))
+            replaced, to_ids = bucket.configurations.get(POLICY), binds_to_ids(context, snapshot)
+            stored = bind_bucket_policy(snapshot, document, replaced, to_ids=to_ids)
         await buckets.put_configuration(context, bucket, POLICY, stored)
 
     await retry_if_overtaken(store)

@@ -1,13 +1,18 @@
 """Changes by a region that does not know that versioning or a lock protects an object."""
 
+import json
 from dataclasses import replace
 from itertools import permutations
 
 import pytest
+from msgspec import structs
 
 from rucket.jobs.regions.history import expire_history
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.messages.conflict_messages import ErasureRequest
 from rucket.model.records import NULL_VERSION
+from rucket.policy.requester import ANONYMOUS
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
 from rucket.service.geo.comparison.notes import record_purge
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
 from rucket.service.geo.recovery.old_state import OldStateGuard
@@ -246,3 +251,72 @@ async def test_other_conflicts_expire(sites):
     await expire_conflicts(sites)
 
     assert [each.hidden() for each in (eu, us, ap)] == [[]] * 3
+
+
+def access_by_tags(bucket, version):
+    """Returns whether reading passes an Allow for the tag `public`, and a Deny for `secret`."""
+    everyone = {"Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
+    allow, deny = ({**everyone, "Effect": effect} for effect in ("Allow", "Deny"))
+    policies = [
+        [{**allow, "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "public"}}}],
+        [allow, {**deny, "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}],
+    ]
+    access = Access(ANONYMOUS, "s3:GetObject", "key", EMPTY_CONTEXT)
+    documents = [{POLICY: json.dumps({"Statement": each}).encode()} for each in policies]
+    infos = [structs.replace(bucket.info, configurations=each) for each in documents]
+    return [decide(access, info, bucket.find(version)).is_allowed for info in infos]
+
+
+@pytest.mark.parametrize("order", ORDERS)
+@pytest.mark.parametrize("versioning", ["", "Suspended"])
+@pytest.mark.parametrize("changes", [*REPLACEMENTS[:4], ["delete", "put", "tag", "delete"]])
+async def test_a_lock_does_not_bring_back_access_through_old_tags(
+    sites, changes, versioning, order
+):
+    buckets = eu, us, _ = [SiteBucket(await sites.add(name)) for name in ("eu", "us", "ap")]
+    await eu.create(versioning)
+    original = await eu.put(tags={"class": "public"})
+    await settle(*sites.all)
+    await eu.enable_lock()
+    await eu.change(original, legal_hold=True)
+    await us.change(original, tags={"class": "secret"})
+    for change in changes:
+        await getattr(us, change)()
+
+    await settle_in(order, buckets)
+
+    assert [access_by_tags(each, original) for each in buckets] == [[False, False]] * 3
+    assert [each.find(original).history for each in buckets] == [eu.find(original).history] * 3
+    await eu.change(original, tags={"class": "public"})
+    await settle_in(order, buckets)
+    assert [access_by_tags(each, original) for each in buckets] == [[True, True]] * 3
+    assert [each.find(original).history for each in buckets] == [eu.find(original).history] * 3
+
+
+async def test_a_lock_brings_back_tags_that_both_regions_had(sites):
+    (eu, us, ap), original = await three_regions(sites)
+    await us.change(original, tags={"class": "public"})
+    await settle(*sites.all)
+    await eu.enable_lock()
+    await eu.change(original, legal_hold=True)
+    await us.put()
+
+    await settle(*sites.all)
+
+    assert [access_by_tags(each, original) for each in (eu, us, ap)] == [[True, True]] * 3
+
+
+async def test_a_restored_original_grants_no_access_through_old_tags(sites):
+    (eu, us, _), original = await three_regions(sites)
+    await us.change(original, tags={"class": "public"})
+    await settle(*sites.all)
+    await eu.set_versioning("Enabled")
+    await us.change(original, tags={"class": "secret"})
+    await us.put()
+    await settle(*sites.all)
+
+    (conflict,) = list_conflicts(eu.site.gateway, "bucket", "").versions
+    await restore_conflict(eu.site.gateway, "bucket", "key", conflict.id)
+    await settle(*sites.all)
+
+    assert [access_by_tags(each, eu.current()) for each in (eu, us)] == [[False, False]] * 2

@@ -6,6 +6,7 @@ from urllib.parse import unquote
 import pytest
 
 from rucket.ports.index import Table
+from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket, DeclaredUser
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION
@@ -224,3 +225,49 @@ def test_a_new_store_accepts_a_declared_grant_to_a_future_user_and_its_repetitio
 
     assert put_policy(store, document) == "ok"
     assert store.user("ann").get() == "ok"
+
+
+def trusting(arn, effect="Allow"):
+    return policy({"Effect": effect, "Action": "sts:AssumeRole", "Principal": {"AWS": arn}})
+
+
+def put_trust(store, document):
+    """Returns the results of storing a trust policy in a new role and in the role `job`."""
+    created = store.root.call("CreateRole", RoleName="new", AssumeRolePolicyDocument=document)
+    store.root.call("DeleteRole", RoleName="new")
+    updated = store.root.call("UpdateAssumeRolePolicy", RoleName="job", PolicyDocument=document)
+    return {created.code, updated.code}
+
+
+@pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
+def test_a_new_store_refuses_to_trust_a_principal_that_does_not_exist(store, name):
+    raise_version(store, None)
+    store.role("job")
+    arn = arn_of(store, name)
+
+    assert put_trust(store, trusting(arn)) == {"MalformedPolicyDocument"}
+
+    assert put_trust(store, trusting(arn, "Deny")) == {"ok"}
+    store.user("ann") if name.startswith("user/") else store.role("ann")
+    assert put_trust(store, trusting(arn)) == {"ok"}
+
+
+def test_a_new_store_refuses_to_renew_the_trust_in_a_deleted_user(store):
+    raise_version(store, None)
+    ann, arn = store.user("ann"), arn_of(store, "user/ann")
+    role = store.role("job", Principal={"AWS": arn})
+    delete_user(store, "ann", ann)
+    shown = unquote(store.root.do("GetRole", RoleName="job")["AssumeRolePolicyDocument"])
+
+    assert put_trust(store, trusting(arn)) == {"MalformedPolicyDocument"}
+    assert put_trust(store, shown) == {"ok"}
+    assert store.user("ann").assume(role) == DENIED
+
+
+def test_a_repeated_policy_keeps_its_stored_form_after_a_region_has_joined(store):
+    store.user("ann")
+    document, index = grant(arn_of(store, "user/ann")).encode(), store.node.index
+    stored = bind_bucket_policy(index, document)
+
+    assert bind_bucket_policy(index, document, stored, to_ids=True) == stored
+    assert bind_bucket_policy(index, document, None, to_ids=True) != stored

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.records import PlacementChoice
 from rucket.state.commands import NoteStream
 from rucket.state.notes import Note, packed
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 _STREAM: Final = "placement"
-_DECODER: Final = msgspec.msgpack.Decoder(tuple[PlacementChoice, int, int])
+_DECODER: Final = msgpack_decoder(tuple[PlacementChoice, int, int])
 _KEPT: Final = Note(_STREAM, b"tolerance", packed(_DECODER, "the kept tolerance"), None)
 
 

@@ -77,15 +77,20 @@ def _run(options: argparse.Namespace) -> int:
     progress = Progress(Console(stderr=True))
     test = load_test(options)
     check_folder(options.report, (options.thresholds, options.users))
+    leftovers: list[str] = []
     with ExitStack() as stack:
         manifest = stack.enter_context(new_manifest(options.keep)) if options.keep else None
         target = stack.enter_context(_target(options, test, progress))
         _announce_master(test.placement, progress)
         try:
-            outcome = stack.enter_context(executed(test, target, progress, manifest))
+            outcome = stack.enter_context(
+                executed(test, target, progress, manifest, leftovers.append)
+            )
         except NotSupportedError as error:
             exit_code = ExitCode.PASSED if options.allow_skips else ExitCode.UNJUDGED
             advice = " Choose another workload, or pass --allow-skips." if exit_code else ""
+            if leftovers:
+                exit_code, advice = ExitCode.UNJUDGED, f"{advice} Delete the test data yourself."
             print(f"Skipped: {error}.{advice}")
             files = skipped_report_files(test.name, target.product, str(error), exit_code)
             write_folder(options.report, files)
@@ -103,6 +108,12 @@ def _run(options: argparse.Namespace) -> int:
             stack.close()
         except KeyboardInterrupt:  # The report exists, so the usual message would be wrong.
             return ExitCode.INTERRUPTED
+    if leftovers:
+        outcome = replace(outcome, leftovers=tuple(leftovers))
+        judgment = judge(outcome)
+        print(f"{judgment.verdict.label}: {judgment.summary}", flush=True)
+        write_folder(options.report, report_files(outcome), is_update=True)
+        return judgment.exit_code
     return exit_code
 
 

@@ -15,11 +15,11 @@ from rucket_platform.clients.retries import Cause, Retries, cause_of
 from rucket_platform.clients.s3 import bucket_location, retrying_client, s3_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.targets.capabilities import Capability, Support, probe
-from rucket_platform.targets.cleanup import creating_bucket, remove_bucket, remove_prefix
+from rucket_platform.targets.cleanup import creating_bucket, remove_prefix, try_remove_bucket
 from rucket_platform.targets.versioning import enable_versioning
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from loadtests.workload import Workload
     from rucket_platform.clients.connection import Connection
@@ -49,9 +49,15 @@ class RunBucket:
 
 @contextmanager
 def run_bucket(
-    connection: Connection, workload: Workload, progress: Progress
+    connection: Connection,
+    workload: Workload,
+    progress: Progress,
+    on_leftovers: Callable[[str], None] = lambda _: None,
 ) -> Iterator[RunBucket]:
     """Yield a new prefix in a new bucket, or in the workload's bucket, whose settings never change.
+
+    Args:
+        on_leftovers: Receives the description of any data that the cleanup could not delete.
 
     Raises:
         NotSupportedError: The server lacks a feature that the workload needs.
@@ -65,15 +71,18 @@ def run_bucket(
         if bucket.is_kept:
             return
         if not workload.bucket:
-            remove_bucket(connection, name, progress)
+            if problem := try_remove_bucket(connection, name, progress):
+                on_leftovers(problem)
         elif remainder := remove_prefix(connection, name, prefix):
             progress.log(remainder.text)
+            if remainder.has_objects or remainder.has_versions:
+                on_leftovers(remainder.text)
 
     with ExitStack() as cleanup:
         if workload.bucket:
             progress.log(f"using only s3://{name}/{prefix}")
             cleanup.callback(remove)
-        bucket.wrong_features = _probe(connection, workload, prefix, progress)
+        bucket.wrong_features = _probe(connection, workload, prefix, progress, on_leftovers)
         if not workload.bucket:
             options = bucket_location(connection.s3_region)
             options |= {"ObjectLockEnabledForBucket": True} if workload.feature == LOCKED else {}
@@ -118,14 +127,25 @@ def _require_storage_class(connection: Connection, bucket: RunBucket, wanted: st
 
 
 def _probe(
-    connection: Connection, workload: Workload, prefix: str, progress: Progress
+    connection: Connection,
+    workload: Workload,
+    prefix: str,
+    progress: Progress,
+    on_leftovers: Callable[[str], None],
 ) -> tuple[str, ...]:
     wanted: list[Capability] = [*_CAPABILITIES.get(workload.feature, ())]
     if "range" in dict(workload.mix):
         wanted.append(Capability.RANGES)
     if workload.largest_bytes > workload.part_size:
         wanted.append(Capability.MULTIPART)
-    findings = probe(connection, wanted, progress, bucket=workload.bucket or None, prefix=prefix)
+    findings = probe(
+        connection,
+        wanted,
+        progress,
+        bucket=workload.bucket or None,
+        prefix=prefix,
+        on_leftovers=on_leftovers,
+    )
     for finding in findings.values():
         if finding.support is Support.NOT_SUPPORTED:
             raise NotSupportedError(str(finding))

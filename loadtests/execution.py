@@ -24,7 +24,7 @@ from rucket_platform.reports.page import format_cell
 from rucket_platform.targets.reachability import connection_problem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from loadtests.manifest.entries import ManifestWriter
     from loadtests.rate_search import RateSearch
@@ -75,16 +75,23 @@ class LoadTest:
 
 @contextmanager
 def executed(
-    test: LoadTest, target: Target, progress: Progress, manifest: ManifestWriter | None = None
+    test: LoadTest,
+    target: Target,
+    progress: Progress,
+    manifest: ManifestWriter | None = None,
+    on_leftovers: Callable[[str], None] = lambda _: None,
 ) -> Iterator[Outcome]:
     """Preload, measure and read back. The cleanup follows the block, which saves the outcome.
 
-    If the run completes `manifest`, it keeps its objects.
+    If the run completes `manifest`, it keeps its objects. `run_bucket` describes `on_leftovers`.
 
     Raises:
         LoadTestError: The measurement could not start.
     """
-    with run_bucket(target.connection(), test.workload, progress) as bucket, ExitStack() as stack:
+    with (
+        run_bucket(target.connection(), test.workload, progress, on_leftovers) as bucket,
+        ExitStack() as stack,
+    ):
         plan = Plan(
             workload=test.workload,
             endpoints=target.endpoints,

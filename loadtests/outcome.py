@@ -47,6 +47,7 @@ class Outcome:
         required: The names of the requests that the workload asks for.
         aborted: Why the run ended early, such as a lost worker.
         search: The trials of a rate search. The other fields then describe the best trial.
+        leftovers: The test data that the cleanup could not delete.
     """
 
     target: str
@@ -70,6 +71,7 @@ class Outcome:
     wrong_features: tuple[str, ...] = ()
     aborted: str = ""
     search: RateSearch | None = None
+    leftovers: tuple[str, ...] = ()
 
     @property
     def measured_s(self) -> float:

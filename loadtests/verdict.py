@@ -80,7 +80,18 @@ def judge(outcome: Outcome) -> Judgment:
     missing = _missing_evidence(outcome, operations)
     cases.append(case(suite, "the workload ran", missing, Result.ERROR))
     warnings = (*errors, *_warnings(outcome, total))
-    return Judgment(_summary(outcome, total, missing), tuple(cases), warnings)
+    judgment = Judgment(_summary(outcome, total, missing), tuple(cases), warnings)
+    return with_leftovers(judgment, suite, outcome.leftovers)
+
+
+def with_leftovers(judgment: Judgment, suite: str, leftovers: Sequence[str]) -> Judgment:
+    """Return a judgment that cannot pass if the cleanup has left data behind."""
+    if not leftovers:
+        return judgment
+    lines = [" ".join(text.split()) for text in leftovers]
+    cleanup = case(suite, "the test data was deleted", lines, Result.ERROR)
+    summary = f"{judgment.summary} The cleanup did not finish, so delete the test data yourself."
+    return Judgment(summary, (*judgment.cases, cleanup), judgment.warnings)
 
 
 def generator_bottleneck(outcome: Outcome) -> str:

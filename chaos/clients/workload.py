@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 import threading
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -30,6 +31,7 @@ from chaos.system.route import Route, redirect
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.outbound_proxy import proxy_for
+from rucket_platform.clients.retries import Retries, is_rate_limit
 from rucket_platform.clients.s3 import WITHOUT_SDK_CHECKSUMS, request_amazon_format
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.history import History, Kind, OperationOutcome
@@ -37,7 +39,7 @@ from rucket_platform.histories.listing import Listing
 from rucket_platform.histories.versions import VersionRead, Versions, VersionWrite
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from mypy_boto3_s3.client import S3Client
 
@@ -246,20 +248,54 @@ class Clients:
             self._failures.append(error)
 
     def read_all(self, client: S3Client, bucket: str, load: Load) -> None:
-        """Read and list all keys after the faults have ended, and record the results."""
+        """Read and list all keys after the faults have ended, and record the results.
+
+        Raises:
+            ChaosError: The store still limited the rate after all retries.
+        """
         endpoint = client.meta.endpoint_url
         reader = _Client(
             f"last reader of {endpoint}", [client], bucket, load, random.Random(0), self
         )
         final_values = self.records.final_values.setdefault(endpoint, {})
-        for key in keys_of(load):
-            if (found := reader.read(key)) is not None:
-                (final_values[key],) = found
-        reader.list_all()
-        if load.is_versioned:
-            for write in list(self.records.versions.writes):
-                reader.read_version(write)
-            reader.list_versions()
+        with _waiting_out_rate_limits(client):
+            for key in keys_of(load):
+                if (found := reader.read(key)) is not None:
+                    (final_values[key],) = found
+            reader.list_all()
+            if load.is_versioned:
+                for write in list(self.records.versions.writes):
+                    reader.read_version(write)
+                reader.list_versions()
+
+
+@contextmanager
+def _waiting_out_rate_limits(client: S3Client) -> Iterator[None]:
+    """Repeat requests that exceed a rate limit. Any other error still counts against the store."""
+    retries = Retries()
+
+    def after_attempt(response: Any, attempts: int, **_: object) -> float | None:
+        if response is None:
+            return None
+        status, code = response[0].status_code, response[1].get("Error", {}).get("Code") or ""
+        if not is_rate_limit(status, code):
+            return None
+        pause_s = retries.pause_s(
+            attempts, status, code, response[0].headers.get("Retry-After", "")
+        )
+        if pause_s is None:
+            raise ChaosError(
+                f"{client.meta.endpoint_url} still throttled the final reads after all retries "
+                f"({code or status}), so the scenario has no verdict. Raise the store's rate limit."
+            )
+        return pause_s
+
+    events: Any = client.meta.events
+    events.register_first("needs-retry.s3", after_attempt)
+    try:
+        yield
+    finally:
+        events.unregister("needs-retry.s3", after_attempt)
 
 
 def keys_of(load: Load) -> list[str]:

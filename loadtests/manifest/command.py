@@ -15,7 +15,7 @@ from rich.console import Console
 from loadtests.errors import LoadTestError
 from loadtests.manifest.checking import Findings, Thoroughness, check_objects
 from loadtests.manifest.entries import Entry, Header, read_manifest
-from loadtests.verdict import Judgment, case
+from loadtests.verdict import Judgment, case, with_leftovers
 from rucket_platform.clients.pacing import Pacer
 from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, retrying_client
@@ -96,8 +96,11 @@ def _check(options: argparse.Namespace) -> int:
     write_folder(options.report, _report_files(judgment, facts, found), (options.manifest,))
     progress.log(f"report: {options.report / 'index.html'}")
     has_passed = judgment.exit_code is ExitCode.PASSED
-    if options.delete == "always" or (options.delete == "if-passed" and has_passed):
-        _delete(targets[0].connection(), bucket, header, progress)
+    deletes = options.delete == "always" or (options.delete == "if-passed" and has_passed)
+    if deletes and (problem := _delete(targets[0].connection(), bucket, header, progress)):
+        judgment = with_leftovers(judgment, "load check", [problem])
+        print(f"{judgment.verdict.label}: {judgment.summary}", flush=True)  # noqa: T201 -- as above
+        write_folder(options.report, _report_files(judgment, facts, found), is_update=True)
     return judgment.exit_code
 
 
@@ -157,10 +160,11 @@ def _report_files(
     }
 
 
-def _delete(connection: Connection, bucket: str, header: Header, progress: Progress) -> None:
+def _delete(connection: Connection, bucket: str, header: Header, progress: Progress) -> str:
+    """Delete the objects, and describe what is left behind."""
     if remainder := remove_prefix(connection, bucket, header.prefix):
         progress.log(remainder.text)
-        return
+        return remainder.text if remainder.has_objects or remainder.has_versions else ""
     progress.log(f"deleted s3://{bucket}/{header.prefix}")
     # A run names its bucket after its prefix, so an edited file cannot select the user's bucket.
     is_runs_bucket = bucket == header.bucket and f"/{header.prefix}".endswith(f"/rucket-{bucket}/")
@@ -169,4 +173,6 @@ def _delete(connection: Connection, bucket: str, header: Header, progress: Progr
             with Buckets(connection, retries=Retries()) as buckets:
                 buckets.delete(bucket, force=False)
         except PlatformError as error:
-            progress.log(f"bucket {bucket} was not deleted: {error.__cause__}")
+            progress.log(problem := f"bucket {bucket} was not deleted: {error.__cause__}")
+            return problem
+    return ""

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -100,6 +101,16 @@ def test_verify_passes_and_cleans_up(store, endpoint, variables, tmp_path, reque
     checks = json.loads((tmp_path / "run/results.json").read_text())["checks"]
     passed = {check["name"] for check in checks if check["status"] in {"passed", "accepted"}}
     assert passed >= {*names, "Endpoint", "Temporary data"}
+
+
+def test_max_rate_bounds_the_requests_of_verify(endpoint, variables, tmp_path):
+    command = [sys.executable, "-m", "rucket_platform.ctl", "verify", f"--endpoint={endpoint}"]
+    command += ["--only=Concurrent overwrites", "--only=SDK checksums", "--max-rate=10"]
+    started_s = time.perf_counter()
+
+    subprocess.run([*command, f"--report={tmp_path}/run"], env=os.environ | variables, check=True)
+
+    assert time.perf_counter() - started_s >= (len(logged_requests(tmp_path)) - 1) / 10
 
 
 def test_a_load_at_a_quarter_of_the_limit_passes(store, endpoint, variables, tmp_path):

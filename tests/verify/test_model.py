@@ -28,12 +28,14 @@ from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.random_programs import random_program
 from rucket_platform.s3model.steps import Audit, Needs, Program, step
+from rucket_platform.targets.local_server import local_server
 from rucket_platform.verify import s3_checks
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.s3_checks import Limits, S3Checks
 from rucket_platform.verify.scratch import Scratch
 from rucket_platform.verify.subject import Region, Subject
+from tests.support.virtual_hosts import DOMAIN, resolve_domain, virtual_hosts_only
 
 
 @pytest.fixture
@@ -511,3 +513,27 @@ def test_an_interrupted_exploration_removes_a_write_that_was_in_flight(
         assert is_written.wait(60)
         left = client.list_object_versions(Bucket="explored")
     assert [one["Key"] for one in left["Versions"]] == ["k"]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("credentials")
+def test_a_script_runs_behind_a_rate_limit_with_only_virtual_hosts(
+    campaign, plant, tmp_path, monkeypatch
+):
+    plant(alters("GetObject", lambda _, fields: fields.update(Body=b"wrong")))
+    steps = [one for name, write in ways.WRITERS.items() for one in write(name, 70_000)]
+    steps += [ways.put("form", flaw=flaw) for flaw in ("wrong-secret", "anonymous", "expired")]
+    steps += [step("ListObjectsV2", via="unencoded", MaxKeys=9)]
+    steps += [ways.copy("last", "form"), ways.get("last")]
+    found = campaign.run([Program(steps)]).findings["content/GetObject"]
+    sizes = "[one['Size'] for one in s3.list_objects_v2(Bucket=BUCKET)['Contents']]"
+    source = scripts.script(found, uses_virtual_hosts=True)
+    source += f"assert {sizes} == [70_000] * {len(ways.WRITERS) + 2}\n"
+    resolve_domain(monkeypatch, tmp_path)
+
+    with local_server({"server": {"workers": 1, "domains": [DOMAIN]}}, ()) as server:
+        store = server.start().connection()
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", store.access_key_id)
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", store.secret_access_key)
+        with virtual_hosts_only(tmp_path, store.endpoint, rate=20) as endpoint:
+            subprocess.run([sys.executable, "-", endpoint], input=source, text=True, check=True)

@@ -9,7 +9,9 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pytest
 
+from rucket_platform.clients import retries
 from rucket_platform.clients.transport import Reply
+from rucket_platform.errors import TargetError
 from rucket_platform.watch.canary import INTERVAL_S, Canary
 from rucket_platform.watch.config import Config, Region
 from rucket_platform.watch.region_probe import ROUNDS_PER_PASS
@@ -367,3 +369,23 @@ def test_a_renamed_store_keeps_its_damage(start, bucket):
     _run(canary, 1)
 
     assert _damage(start(1, ("minio",), allows_renaming=True)) == ["lost"]
+
+
+def test_only_the_startup_repeats_throttled_requests(start, bucket, monkeypatch):
+    monkeypatch.setattr(retries, "_PAUSE_S_MAX", 0)
+    send, refusals = bucket.send, itertools.cycle([True, False])
+    bucket.send = lambda request: _error(429, "") if next(refusals) else send(request)
+    canary = start(0)
+
+    canary.check_access(creates_bucket=False)
+
+    _run(canary, 1)
+    assert _count(canary, "write", "failed")
+
+
+def test_a_startup_that_stays_throttled_does_not_blame_the_credentials(start, bucket, monkeypatch):
+    monkeypatch.setattr(retries, "_PAUSE_S_MAX", 0)
+    bucket.send = lambda _: _error(503, "SlowDown")
+
+    with pytest.raises(TargetError, match="still busy"):
+        start(0).check_access(creates_bucket=False)

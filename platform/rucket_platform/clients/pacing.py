@@ -18,7 +18,9 @@ class Pacer:
     """
 
     def __init__(self, rate: float, clock: Callable[[], float] = time.monotonic) -> None:
+        self.rate = rate
         self._interval_s = 1 / rate
+        self._thread = threading.local()
         self._clock = clock
         self._next_s = clock()
         self._lock = threading.Lock()
@@ -33,4 +35,10 @@ class Pacer:
 
     def wait(self, **_: object) -> None:
         """Wait until the next request may be sent. This also works as a boto3 hook."""
-        time.sleep(self.reserve())
+        if not vars(self._thread).pop("has_turn", False):
+            time.sleep(self.reserve())
+
+    def wait_ahead(self) -> None:
+        """Wait for the turn of this thread's next request, so that several threads can race."""
+        self.wait()
+        self._thread.has_turn = True

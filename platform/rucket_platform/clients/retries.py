@@ -85,6 +85,11 @@ def classify(status: int, code: str) -> Cause:
     return Cause.DENIED if code in _DENIAL_CODES else Cause.REFUSED
 
 
+def is_rate_limit(status: int, code: str) -> bool:
+    """Return whether a store asks for fewer requests. Any other 503 may also be an outage."""
+    return status == HTTPStatus.TOO_MANY_REQUESTS or code in _THROTTLING_CODES - {"RequestTimeout"}
+
+
 def status_of(error: ClientError) -> int:
     """Return the HTTP status of an S3 error, or 0 if it is unknown."""
     return int(error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0))

@@ -247,7 +247,10 @@ def prepare(
         for name, value in request.headers.items()
         if not name.lower().startswith(("user-agent", "expect", "content-length", "amz-sdk"))
     }
-    request.body = request.body.read() if hasattr(request.body, "read") else request.body or b""
+    stream = request.body
+    request.body = stream.read() if hasattr(stream, "read") else stream or b""
+    if hasattr(stream, "seek"):  # boto3 reads the same stream again for a retry.
+        stream.seek(0)
     if signer.flaw == "wrong-md5":
         request.headers["content-md5"] = "A" * 22 + "=="
     if "RequestMethod" in extras:

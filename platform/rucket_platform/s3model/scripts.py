@@ -36,6 +36,15 @@ def client(style=STYLE, **options):
         request_checksum_calculation="when_required", **options))
 
 
+def pause_if_throttled(response, attempts, **_):
+    if response and attempts < 30:
+        if response[0].status_code == 429 or response[1].get("Error", {}).get("Code") == "SlowDown":
+            return 0.5
+
+
+session.events.register_first("needs-retry.s3", pause_if_throttled)
+
+
 def call(method, **parameters):
     try:
         return method(**parameters)

@@ -22,7 +22,7 @@ from rucket_platform.clients.retries import is_not_supported as is_not_supported
 from rucket_platform.clients.s3 import bucket_location, retrying_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.reports.content import Table
-from rucket_platform.targets.cleanup import creating_bucket, remove_bucket
+from rucket_platform.targets.cleanup import creating_bucket, try_remove_bucket
 from rucket_platform.targets.versioning import enable_versioning
 
 if TYPE_CHECKING:
@@ -80,6 +80,7 @@ def probe(
     *,
     bucket: str | None = None,
     prefix: str = "",
+    on_leftovers: Callable[[str], None] = lambda _: None,
 ) -> dict[Capability, Finding]:
     """Try each feature with a few small requests, and delete everything that they created.
 
@@ -88,10 +89,13 @@ def probe(
         bucket: An existing bucket to use instead of temporary buckets. Its settings never change,
             so versioning and Object Lock are `UNKNOWN` unless they are enabled.
         prefix: The prefix of all keys that the probe writes.
+        on_leftovers: Receives the description of a temporary bucket that could not be deleted.
     """
     with closing(retrying_client(connection)) as client:
         return {
-            capability: _Probe(connection, client, bucket, prefix, progress).run(capability)
+            capability: _Probe(connection, client, bucket, prefix, progress, on_leftovers).run(
+                capability
+            )
             for capability in wanted
         }
 
@@ -143,11 +147,13 @@ class _Probe:
         bucket: str | None,
         prefix: str,
         progress: Progress,
+        on_leftovers: Callable[[str], None],
     ) -> None:
         name = f"probe-{secrets.token_hex(6)}"
         self._connection = connection
         self._client = client
         self._progress = progress
+        self._on_leftovers = on_leftovers
         self._owns_bucket = bucket is None
         self._bucket = bucket or name
         self._object = {"Bucket": self._bucket, "Key": prefix + name}
@@ -187,7 +193,11 @@ class _Probe:
             options["ObjectLockEnabledForBucket"] = True
         with interrupts_deferred(), creating_bucket(self._connection, self._bucket, self._progress):
             self._client.create_bucket(Bucket=self._bucket, **options)
-            self._cleanup.callback(remove_bucket, self._connection, self._bucket, self._progress)
+            self._cleanup.callback(self._remove_bucket)
+
+    def _remove_bucket(self) -> None:
+        if problem := try_remove_bucket(self._connection, self._bucket, self._progress):
+            self._on_leftovers(problem)
 
     def _put(self, body: bytes, **options: object) -> Any:
         with interrupts_deferred():

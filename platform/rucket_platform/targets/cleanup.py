@@ -43,10 +43,15 @@ class StillLocked(ResourceRefused):
 
 
 class Remainder(NamedTuple):
-    """The test data that may remain under a prefix, and why."""
+    """The test data that may remain under a prefix, and why.
+
+    Attributes:
+        has_versions: Whether a listing still shows a version or an unfinished upload.
+    """
 
     text: str
     has_objects: bool
+    has_versions: bool = False
 
 
 @contextmanager
@@ -67,9 +72,16 @@ def creating_bucket(connection: Connection, bucket: str, progress: Progress) -> 
 
 def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> None:
     """Delete a run's bucket and its contents. A failure is reported to `progress`."""
-    if reason := _try_delete(connection, bucket):
-        named = reason if bucket in reason else f"bucket {bucket}: {reason}"
-        progress.log(f"a test bucket was left behind on {connection.endpoint}: {named}")
+    try_remove_bucket(connection, bucket, progress)
+
+
+def try_remove_bucket(connection: Connection, bucket: str, progress: Progress) -> str:
+    """Like `remove_bucket`, but also return the failure, or an empty string on success."""
+    if not (reason := _try_delete(connection, bucket)):
+        return ""
+    named = reason if bucket in reason else f"bucket {bucket}: {reason}"
+    progress.log(text := f"a test bucket was left behind on {connection.endpoint}: {named}")
+    return text
 
 
 def unprotect(client: S3Client, bucket: str) -> None:
@@ -151,6 +163,10 @@ def remove_prefix(
             _delete_until_gone(delete_current_objects, remaining_object, client, bucket, prefix)
         except (BotoCoreError, ClientError, PlatformError) as error:
             return Remainder(f"test data may remain in {place}: {error}", has_objects=True)
+        if remainder is not None:
+            with suppress(BotoCoreError, ClientError, PlatformError):
+                is_listed = remaining_entry(client, bucket, prefix) is not None
+                return remainder._replace(has_versions=is_listed)
     return remainder
 
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket_platform.clients.retries import Cause, Retries, cause_of, status_of
+from rucket_platform.clients.retries import Cause, Retries, cause_of, is_rate_limit, status_of
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable, TargetError
 from rucket_platform.targets.endpoint_check import EndpointUnchecked, check_endpoint
@@ -75,7 +74,7 @@ def _check_account(
         if not isinstance(cause, ClientError) or cause_of(cause) is not Cause.THROTTLED:
             raise _rejection(target, account, error) from error
         # A load balancer also returns 503 if no server is left behind it.
-        is_limit = status_of(cause) == HTTPStatus.TOO_MANY_REQUESTS or "SlowDown" in str(error)
+        is_limit = is_rate_limit(status_of(cause), cause.response.get("Error", {}).get("Code", ""))
         message = f"{target.endpoint} was still busy after all retries ({error}). Try again later."
         raise (_RateLimited if is_limit else TargetError)(message) from error
 

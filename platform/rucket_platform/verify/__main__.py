@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from rucket_platform.clients.pacing import Pacer
 from rucket_platform.clients.watchdog import Watchdog
-from rucket_platform.command_line import ExitCode, positive_int, run_command
+from rucket_platform.command_line import ExitCode, number, positive_int, run_command
 from rucket_platform.errors import ReportError, TargetError
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
@@ -125,6 +126,11 @@ def _check_options(given: argparse.Namespace) -> None:
         raise TargetError("--s3-region needs --endpoint, because a stack declares its regions")
     if given.endpoint is None and given.addressing_style:
         raise TargetError("--addressing-style needs --endpoint, because a stack uses paths")
+    # s3-tests has its own clients, and the checks between sites must outrun replication.
+    if given.max_rate and (given.endpoint is None or given.full or given.site):
+        raise TargetError(
+            "--max-rate needs --endpoint, and cannot be combined with --full or --site"
+        )
     if 6 * given.load_s > _TIMEOUT_S_MAX:
         raise TargetError(f"--load-s must be at most {_TIMEOUT_S_MAX // 6}")
     if given.timeout_s is not None and not 6 * given.load_s <= given.timeout_s <= _TIMEOUT_S_MAX:
@@ -165,7 +171,8 @@ def _subject(given: argparse.Namespace, progress: Progress) -> Subject:
         ca_bundle=given.ca_bundle,
         addressing_style=given.addressing_style,
     )
-    first = Region("", replace(target, product=given.product))
+    pacer = Pacer(given.max_rate) if given.max_rate else None
+    first = Region("", replace(target, product=given.product, pacer=pacer))
     return Subject(target.name, (first,), further_sites=further_sites(given, target))
 
 
@@ -222,6 +229,12 @@ def _parser() -> argparse.ArgumentParser:
         type=positive_int,
         help="time limit without s3-tests, which may leave checks unfinished (default: run every "
         "check to its end, for up to an hour)",
+    )
+    parser.add_argument(
+        "--max-rate",
+        metavar="N",
+        type=number(10, 10_000_000),
+        help="send at most N requests per second to --endpoint. A race sends up to 8 at once",
     )
     defaults = Options()
     for flag, default, meaning in (

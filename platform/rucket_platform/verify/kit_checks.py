@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import subprocess
 import sys
@@ -93,7 +94,10 @@ def check_load(
     space, watchdog = scratch.space(region), scratch.watchdog
     text = "This machine had too little CPU time to measure the store, even at a lower rate."
     evidence = Evidence(text, Status.UNCHECKED)
-    for slowdown in _SLOWDOWNS:
+    pacer = region.connection().pacer
+    # The remaining request per second is for the probes of this process.
+    least = math.ceil(_RATE / (pacer.rate - 1)) if pacer else 1
+    for slowdown in (least * factor for factor in _SLOWDOWNS):
         started_s, running_s = time.monotonic(), watchdog.now_s()
         results: dict[str, Any] | None = None
         try:
@@ -167,7 +171,9 @@ def _judge_load(results: Mapping[str, Any], scratch: Scratch, duration_s: int) -
         scratch.retries.add(code, count)
         if classify(int(http_status), code) is Cause.THROTTLED:
             throttling_codes.add(code)
-    if verdict["exit_code"]:
+    # `Scratch` repeats the cleanup, and reports its result.
+    has_only_leftovers = 0 < len(results.get("leftovers", ())) == len(verdict.get("problems", ()))
+    if verdict["exit_code"] and not has_only_leftovers:
         has_failed = verdict["exit_code"] == 1 and not _is_throttled(results, throttling_codes)
         status = Status.FAILED if has_failed else Status.UNCHECKED
         problems = "; ".join(verdict["problems"][:5]) or verdict["summary"]

@@ -43,18 +43,6 @@ def _has_won(write: Callable[[], object]) -> bool | None:
         return None
 
 
-def _at_once(functions: Sequence[Callable[[], Any]]) -> list[Any]:
-    barrier = threading.Barrier(len(functions))
-
-    def call(function: Callable[[], Any]) -> Any:
-        barrier.wait()
-        return function()
-
-    futures = [in_background(partial(call, function)) for function in functions]
-    wait(futures)
-    return [future.result() for future in futures]
-
-
 class Races:
     """Sends concurrent requests through different nodes, below an unused prefix of `space`."""
 
@@ -62,6 +50,19 @@ class Races:
         self._region = region
         self._scratch = scratch
         self._space = space
+
+    def _at_once(self, functions: Sequence[Callable[[], Any]]) -> list[Any]:
+        barrier, pacer = threading.Barrier(len(functions)), self._region.target.pacer
+
+        def call(function: Callable[[], Any]) -> Any:
+            if pacer is not None:  # Evenly spaced requests would never overlap.
+                pacer.wait_ahead()
+            barrier.wait()
+            return function()
+
+        futures = [in_background(partial(call, function)) for function in functions]
+        wait(futures)
+        return [future.result() for future in futures]
 
     def _call(self, operation: str, node: int = 0, **parameters: Any) -> Any:
         urls = self._region.responding
@@ -86,7 +87,7 @@ class Races:
             writes = (
                 partial(self._put, key, body, n, **condition) for n, body in enumerate(bodies)
             )
-            outcomes = _at_once([partial(_has_won, write) for write in writes])
+            outcomes = self._at_once([partial(_has_won, write) for write in writes])
             winners = [body for body, has_won in zip(bodies, outcomes, strict=True) if has_won]
             unsure = [body for body, one in zip(bodies, outcomes, strict=True) if one is None]
             require(
@@ -115,7 +116,7 @@ class Races:
 
         write(_WRITER_COUNT)
         writes = [partial(write, number) for number in range(_WRITER_COUNT)]
-        _at_once([*writes, partial(read, 0), partial(read, 1)])
+        self._at_once([*writes, partial(read, 0), partial(read, 1)])
         read(2, 1)
         for body, response in reads:
             require(body in bodies, "A read during concurrent writes returned a mixture of them.")
@@ -137,7 +138,9 @@ class Races:
     def versions(self) -> Evidence:
         """Require that concurrent writes in a versioned bucket each keep their version."""
         key, bodies = "versions", [os.urandom(1000) for _ in range(_WRITER_COUNT)]
-        responses = _at_once([partial(self._put, key, body, n) for n, body in enumerate(bodies)])
+        responses = self._at_once(
+            [partial(self._put, key, body, n) for n, body in enumerate(bodies)]
+        )
         ids = [response.get("VersionId", "null") for response in responses]
         listed = self._call("list_object_versions", Prefix=key).get("Versions", ())
         # A retry after a server error may add a version.

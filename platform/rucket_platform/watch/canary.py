@@ -8,7 +8,9 @@ import time
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING
 
+from rucket_platform.clients.retries import is_rate_limit
 from rucket_platform.errors import TargetError
+from rucket_platform.targets.endpoint_check import EndpointUnchecked, WrongEndpoint
 from rucket_platform.watch.link_probe import LinkProbe
 from rucket_platform.watch.manifest import open_manifest
 from rucket_platform.watch.metrics import Metrics
@@ -81,20 +83,11 @@ class Canary:
 
     def check_access(self, *, creates_bucket: bool) -> None:
         """Raise `TargetError` unless the bucket is usable in every region."""
-        for store in self._stores.values():
-            try:
-                try:
-                    store.names()
-                except CheckFailed as error:
-                    if not creates_bucket or error.code != "NoSuchBucket":
-                        raise
-                    store.create_bucket()
-                store.require_deletable()
-            except (CheckFailed, NotChecked) as error:
-                raise TargetError(
-                    f"cannot use {store.location} in {store.name}: {error}. Check the endpoint and "
-                    "the credentials, or choose another --bucket."
-                ) from error
+        with ExitStack() as stack:
+            for store in self._stores.values():  # A store also sends requests to its destinations.
+                stack.enter_context(store.retrying())
+            for store in self._stores.values():
+                _check_access(store, creates_bucket=creates_bucket)
 
     def apply_acknowledgement(self) -> None:
         """Forget the damaged objects if the operator has created the file `acknowledge`."""
@@ -132,3 +125,23 @@ class Canary:
         except Exception as error:  # noqa: BLE001 -- `running` raises it in the main thread
             self._errors.append(error)
             self.stopping.set()
+
+
+def _check_access(store: Store, *, creates_bucket: bool) -> None:
+    try:
+        try:
+            store.names()
+        except CheckFailed as error:
+            if not creates_bucket or error.code != "NoSuchBucket":
+                raise
+            store.create_bucket()
+        store.require_deletable()
+    except (CheckFailed, NotChecked) as error:
+        advice = "Check the endpoint and the credentials, or choose another --bucket."
+        cause = error.__cause__ if isinstance(error.__cause__, EndpointUnchecked) else error
+        if not isinstance(cause, NotChecked) and is_rate_limit(cause.status, cause.code):
+            advice = "The store was still busy after all retries. Try again later."
+        elif isinstance(error.__cause__, WrongEndpoint):  # Its message has the advice.
+            advice = ""
+        message = f"cannot use {store.location} in {store.name}: {error}. {advice}"
+        raise TargetError(message.rstrip()) from error

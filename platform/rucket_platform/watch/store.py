@@ -1,10 +1,10 @@
-"""Sends the canary's requests to one region. No request is retried."""
+"""Sends the canary's requests to one region. Only requests at startup are retried."""
 
 from __future__ import annotations
 
 import hashlib
 import re
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 from types import SimpleNamespace
@@ -13,13 +13,14 @@ from urllib.parse import quote, urlencode
 from xml.etree import ElementTree as ET
 
 from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.retries import Cause, Retries, classify
 from rucket_platform.clients.signing import Signer, in_header, prepare
 from rucket_platform.clients.transport import NoResponse, Transport
 from rucket_platform.targets.endpoint_check import EndpointUnchecked, WrongEndpoint, check_endpoint
 
 if TYPE_CHECKING:
     import threading
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from rucket_platform.clients.transport import Reply
     from rucket_platform.watch.config import Region
@@ -106,6 +107,7 @@ class Store:
         self._stopping = stopping
         self._routes: dict[str, tuple[Transport, str]] = {}
         self._position = 0
+        self._retries: Retries | None = None
         self._uncleaned_writes = 0
         self._has_versions = False
         self._has_retention = False
@@ -119,6 +121,15 @@ class Store:
         """Close the connections."""
         for transport, _ in list(self._routes.values()):
             transport.close()
+
+    @contextmanager
+    def retrying(self) -> Iterator[None]:
+        """Repeat throttled requests within the block. No probe may be running meanwhile."""
+        self._retries = Retries(self._stopping)
+        try:
+            yield
+        finally:
+            self._retries = None
 
     def create_bucket(self) -> None:
         """Create the bucket."""
@@ -315,6 +326,27 @@ class Store:
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
     ) -> Reply:
+        attempt = 0
+        while True:
+            attempt += 1
+            try:
+                return self._send_once(method, name, query, headers, body)
+            except CheckFailed as error:
+                status, code = error.status, error.code
+                if self._retries is None or classify(status, code) is not Cause.THROTTLED:
+                    raise
+                if (pause_s := self._retries.pause_s(attempt, status, code)) is None:
+                    raise
+                self._stopping.wait(pause_s)
+
+    def _send_once(
+        self,
+        method: str,
+        name: str | None,
+        query: Mapping[str, str] | None,
+        headers: Mapping[str, str] | None,
+        body: bytes,
+    ) -> Reply:
         if self._stopping.is_set():
             raise NotChecked("the canary is stopping")
         position = self._position
@@ -360,7 +392,9 @@ class Store:
             proxy=region.proxy,
             addressing_style=region.addressing_style,
         )
-        connection = check_endpoint(connection, self._bucket, self._prefix, timeout_s=_TIMEOUT_S)
+        connection = check_endpoint(
+            connection, self._bucket, self._prefix, retries=self._retries, timeout_s=_TIMEOUT_S
+        )
         route = Transport(connection, _TIMEOUT_S), connection.domain_for(self._bucket)
         return self._routes.setdefault(endpoint, route)
 

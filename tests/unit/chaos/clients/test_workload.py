@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import socket
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
 
-from chaos.clients.workload import Clients
+from chaos.clients.workload import Clients, connect
 from chaos.errors import ChaosError
 from chaos.scenario import Load
+from rucket_platform.clients import retries
 from rucket_platform.clients.connection import Connection
 from rucket_platform.histories.history import Kind, OperationOutcome
 from tests.support.stub_server import StubHandler, StubServer
@@ -86,3 +88,33 @@ def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done(
     (operation,) = clients.records.history.operations
     assert (attempt.error, attempt.retry_count) == ("", 1)
     assert operation.outcome is OperationOutcome.UNKNOWN
+
+
+def _final_values(bucket, faults):
+    connection = Connection(
+        faults.endpoint, bucket.region, bucket.access_key_id, bucket.secret_access_key
+    )
+    clients = Clients(connection, [], bucket.name, Load(0, 1, (1,)), seed=1)
+    with closing(connect(connection, faults.endpoint)) as client:
+        clients.read_all(client, bucket.name, Load(1, 1, (1,)))
+    return clients.records.final_values[faults.endpoint]
+
+
+@pytest.mark.parametrize(
+    ("code", "status", "is_read"),
+    [("TooManyRequests", 429, True), ("SlowDown", 503, True), ("ServiceUnavailable", 503, False)],
+)
+def test_the_final_reads_wait_out_a_rate_limit_but_no_outage(
+    rucket_bucket, rucket_faults, code, status, is_read
+):
+    rucket_faults.error(code, status, operation="GetObject", count=2)
+
+    assert bool(_final_values(rucket_bucket, rucket_faults)) == is_read
+
+
+def test_final_reads_that_stay_throttled_give_no_verdict(rucket_bucket, rucket_faults, monkeypatch):
+    monkeypatch.setattr(retries, "_PAUSE_S_MAX", 0)
+    rucket_faults.error("SlowDown", 503, operation="GetObject")
+
+    with pytest.raises(ChaosError, match="still throttled"):
+        _final_values(rucket_bucket, rucket_faults)

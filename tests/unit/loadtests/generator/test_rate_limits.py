@@ -6,6 +6,7 @@ A slow machine only lowers a rate, so these tests require minimum durations.
 import time
 from contextlib import closing
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -145,3 +146,17 @@ def test_throttling_counts_only_for_measured_requests(store, engine_for):
             user.operate()
 
     assert (error_count(engine), store.count("GET")) == (1, 2)
+
+
+def test_a_request_whose_turn_was_awaited_ahead_uses_only_that_turn(monkeypatch):
+    pauses_s = []
+    monkeypatch.setattr(
+        "rucket_platform.clients.pacing.time", SimpleNamespace(sleep=pauses_s.append)
+    )
+    pacer = Pacer(4, lambda: 0)
+
+    pacer.wait_ahead()
+    pacer.wait()
+    pacer.wait()
+
+    assert pauses_s == [0, 0.25]

@@ -1,5 +1,7 @@
 """The harnesses delete their bucket even if the response to its creation is lost."""
 
+import json
+import time
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -16,6 +18,7 @@ from rucket_platform.targets import cleanup
 from rucket_platform.targets.capabilities import Capability, probe
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.tools.progress import Progress
+from tests.support import load_command
 
 PROGRESS = Progress(Console(quiet=True))
 
@@ -84,6 +87,7 @@ def test_a_prefix_counts_as_deleted_only_if_a_listing_confirms_it(
 
     assert "still lists it" in remainder.text
     assert remainder.has_objects == (operation == "DeleteObjects")
+    assert remainder.has_objects or remainder.has_versions
     assert cleanup.remove_prefix(target.connection(), rucket_bucket.name, "run/") is None
 
 
@@ -102,3 +106,41 @@ def test_a_bucket_that_cannot_be_deleted_is_named(monkeypatch, capsys, target):
     cleanup.remove_bucket(target.connection(), "load-1234", Progress(Console()))
 
     assert "load-1234" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_own_bucket", [True, False])
+def test_a_load_does_not_pass_if_its_data_remains(
+    rucket_bucket, rucket_faults, tmp_path, has_own_bucket
+):
+    rucket_faults.error("AccessDenied", 403, operation="DeleteObjects")
+    options = f"--endpoint {rucket_faults.endpoint} --report {tmp_path}/report --max-stall-s 60"
+    options += " --mix get --objects 2 --concurrency 1 --duration-s 2"
+    options += "" if has_own_bucket else f" --bucket {rucket_bucket.name}"
+
+    output = load_command.run_load(f"run small {options}", 2, **rucket_bucket.environment)
+
+    assert "The cleanup did not finish" in output
+    results = json.loads((tmp_path / "report/results.json").read_text())
+    assert (results["verdict"]["exit_code"], len(results["leftovers"])) == (2, 1)
+    assert "the test data was deleted" in (tmp_path / "report/junit.xml").read_text()
+
+
+@pytest.mark.slow
+def test_a_paced_check_does_not_pass_if_its_deletion_fails(rucket_bucket, rucket_faults, tmp_path):
+    manifest, variables = tmp_path / "objects.jsonl", rucket_bucket.environment
+    common = f"--endpoint {rucket_faults.endpoint} --report {tmp_path}/report"
+    options = "--mix get --objects 20 --concurrency 1 --duration-s 2 --max-stall-s 60"
+    load_command.run_load(f"run small {common} {options} --keep {manifest}", 0, **variables)
+    rucket_faults.error("AccessDenied", 403, operation="DeleteObjects")
+    earlier_count, started_s = len(rucket_faults.requests()), time.perf_counter()
+
+    output = load_command.run_load(
+        f"check {manifest} {common} --max-rate 10 --delete", 2, **variables
+    )
+
+    assert "20 of 20 objects" in output
+    assert "The cleanup did not finish" in output
+    assert (
+        time.perf_counter() - started_s >= (len(rucket_faults.requests()) - earlier_count - 1) / 10
+    )

@@ -102,9 +102,14 @@ async def _shown(regions, path):
 def test_a_report_follows_a_deletion_promptly():
     async def story(regions):
         await _begin(regions)
-        for _ in range(3):
+        clock, delays_s = regions.regions["eu"].clock, []
+        for _ in range(10):
             await regions.do("eu", "PUT /bucket/secret", "DELETE /bucket/secret")
-            await _wait_until_reported(regions, await _last_removal(regions), 1.0)
+            started_s = clock.monotonic_s()
+            await _wait_until_reported(regions, await _last_removal(regions), 2.0)
+            delays_s.append(clock.monotonic_s() - started_s)
+        # Periodic reports would give a mean of 1.2 s. A single delay depends on the schedule.
+        assert sum(delays_s) / len(delays_s) < 1.0
 
     run_scenario(story)
 

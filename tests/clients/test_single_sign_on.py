@@ -121,7 +121,7 @@ def test_a_person_signs_in_and_reads_what_their_groups_allow(company: Company, h
     assert renewed != first["credentials"]["access_key_id"]
     assert both.count("\n") == 2
 
-    company.admin.type(*COMMANDS[REVOKE][0].splitlines()[-1:])
+    company.admin.type(*(line for line in COMMANDS[REVOKE][0].splitlines() if "--subject" in line))
     assert "revoked" in alice.type("aws --profile sso s3 ls s3://reports", expect=255).err
 
     saved = json.loads(cache.read_text())

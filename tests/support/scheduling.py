@@ -36,6 +36,7 @@ TIMED_ALL_THE_SAME = (
     "tests/storage/test_devices.py",
     "tests/storage/test_one_machine.py",
     "tests/storage/test_readers_and_garbage.py",
+    "tests/storage/test_swapped_disks.py",
     "tests/storage/test_traced_writes.py",
 )
 """Files among those that start real servers."""

@@ -7,6 +7,7 @@ import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
+from rucket.devices.identity_check import IdentityCheck
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.store.index.sqlite_rows import SqliteRows
@@ -63,6 +64,8 @@ def operations(costs: list[float]) -> Iterator[None]:
         return call
 
     with ExitStack() as stack:
+        # This check reads one file for each directory. That constant cost would mask the growth.
+        stack.enter_context(replaced(IdentityCheck, "__call__", lambda _: None))
         for owner, name, size_of in _COUNTED:
             stack.enter_context(replaced(owner, name, counted(getattr(owner, name), size_of)))
         yield

@@ -125,9 +125,11 @@ class _CachedRows:
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
-        row = self.find(table, key)
-        if row is None:
-            raise _CacheMissError
+        row = self._young.get((table, key))  # Every request gets here several times.
+        if row is None or self._words[row[0]] > row[1]:
+            row = self.find(table, key)
+            if row is None:
+                raise _CacheMissError
         return row[2]
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes]:

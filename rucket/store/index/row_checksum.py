@@ -49,7 +49,13 @@ def verified_value(table: Table, key: bytes, stored: bytes) -> bytes:
     Raises:
         CorruptRowError: The row is corrupt.
     """
-    return _verified(table, key, b"", stored, _VALUE_SEEDS[table])
+    seed = _VALUE_SEEDS[table]
+    try:
+        if continue_crc32c(key + stored, seed) == _RESIDUES[len(key)]:
+            return stored[:-CHECKSUM_SIZE_BYTES]
+    except (TypeError, IndexError):
+        pass  # `_verified` identifies the fault.
+    return _verified(table, key, b"", stored, seed)
 
 
 def verified_values(table: Table, rows: list[Row]) -> list[Row]:

@@ -223,9 +223,26 @@ def add_content_length(headers: HeaderPairs, status: int, size_bytes: int) -> No
         headers.append((_CONTENT_LENGTH, b"%d" % size_bytes))
 
 
+class _HeaderNames(dict[bytes, str]):
+    """Decodes the names that recur in every request only once, which also keeps their hashes."""
+
+    def __missing__(self, raw_name: bytes) -> str:
+        name = raw_name.decode("latin-1")
+        if len(raw_name) <= _CACHED_NAME_SIZE_BYTES_MAX:
+            if len(self) >= _CACHED_NAME_COUNT_MAX:
+                self.clear()
+            self[raw_name] = name
+        return name
+
+
+_CACHED_NAME_COUNT_MAX: Final = 512
+_CACHED_NAME_SIZE_BYTES_MAX: Final = 128
+_HEADER_NAMES: Final = _HeaderNames()
+
+
 def decode_headers(pairs: HeaderPairs) -> dict[str, str]:
     """Decodes the headers, which have lowercase names, and joins the values of repeated headers."""
-    headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in pairs}
+    headers = {_HEADER_NAMES[name]: value.decode("latin-1") for name, value in pairs}
     if len(headers) < len(pairs):
         headers.clear()
         for raw_name, raw_value in pairs:

@@ -187,7 +187,10 @@ class RucketProvider(Provider):
             if missing:
                 raise ResourceRefused(f"the provider setting {missing[0]} is missing")
             connection = Connection(
-                **{key: str(args[key]) for key in _CONNECTION_KEYS},
+                endpoint=str(args["endpoint"]),
+                s3_region=str(args["s3_region"]),
+                access_key_id=str(args["access_key_id"]),
+                secret_access_key=str(args["secret_access_key"]),
                 other_endpoints=tuple(str(args.get("other_endpoints") or "").split()),
                 authority=args.get("authority"),
             )

@@ -175,6 +175,7 @@ def _delete_until_gone(
     find: Callable[[S3Client, str, str], str | None],
     *place: *tuple[S3Client, str, str],
 ) -> None:
+    key = None
     for pause_s in _CONFIRMATION_PAUSES_S:
         time.sleep(pause_s)
         delete(*place)

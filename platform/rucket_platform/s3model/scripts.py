@@ -28,21 +28,15 @@ import boto3, botocore.config, botocore.exceptions
 
 session, BUCKET = boto3.Session(), f"s3-model-{uuid.uuid4().hex[:12]}"
 STYLE = "path"
+session.events.register_first("needs-retry.s3", lambda response, attempts, **_: 0.5 if response and
+    (response[0].status_code == 429 or response[1].get("Error", {}).get("Code") == "SlowDown")
+    and attempts < 30 else None)  # Wait while the store throttles.
 
 
 def client(style=STYLE, **options):
     return session.client("s3", endpoint_url=sys.argv[1], config=botocore.config.Config(
         s3={"addressing_style": style}, retries={"max_attempts": 0}, parameter_validation=False,
         request_checksum_calculation="when_required", **options))
-
-
-def pause_if_throttled(response, attempts, **_):
-    if response and attempts < 30:
-        if response[0].status_code == 429 or response[1].get("Error", {}).get("Code") == "SlowDown":
-            return 0.5
-
-
-session.events.register_first("needs-retry.s3", pause_if_throttled)
 
 
 def call(method, **parameters):

@@ -226,6 +226,14 @@ def test_an_unmounted_disk_is_reported_without_a_traceback(tmp_path, stack):
     assert "Traceback" not in machine.entry.log_path.read_text()
 
 
+def _is_restoring(client):
+    try:
+        client.list_buckets()
+    except ClientError as error:
+        return "A backup is being restored" in str(error)
+    return False
+
+
 def test_a_restore_continues_when_the_disk_of_its_node_dies(tmp_path, stack):
     old = Machine(tmp_path / "first", stack, count=3).populate()
     old.write(18)
@@ -238,7 +246,7 @@ def test_a_restore_continues_when_the_disk_of_its_node_dies(tmp_path, stack):
 
     with ThreadPoolExecutor(1) as pool:
         restore = pool.submit(new.run, "restore", tmp_path / "backups")
-        wait_until(lambda: client.list_buckets()["Buckets"], "the restore begins", WAIT_S, 0.02)
+        wait_until(lambda: _is_restoring(client), "the restore begins", WAIT_S, 0.02)
         new.disks[0].pull()
 
     assert restore.result().returncode == 0, restore.result().stderr

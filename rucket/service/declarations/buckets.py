@@ -35,7 +35,7 @@ from rucket.service.s3.new_objects import (
     NO_ACL,
     configurations_of_new_bucket,
 )
-from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
+from rucket.service.s3.setting_rules import require_support
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
 from rucket.state.iam.generations import resolve_generations
@@ -85,15 +85,8 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
 async def _add_document(
     context: ServiceContext, reviewed: BucketInfo, name: str, document: bytes
 ) -> None:
-    """Stores a document in a bucket that the earlier steps may have changed."""
-
-    async def store() -> None:
-        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, reviewed.name))
-        is_same = bucket is not None and bucket.bucket_id == reviewed.bucket_id
-        stored = _stored_form(context, name, document)
-        await put_configuration(context, bucket if bucket and is_same else reviewed, name, stored)
-
-    await retry_if_overtaken(store)
+    """Stores a document. If the bucket has changed, this fails, and the review is repeated."""
+    await put_configuration(context, reviewed, name, _stored_form(context, name, document))
 
 
 def _stored_form(context: ServiceContext, name: str, document: bytes) -> bytes:

@@ -493,3 +493,25 @@ async def test_a_public_policy_is_not_added_without_its_declared_restriction(sit
 
     assert await _status(gateway, None, "GET", "/site") == 403
     assert "RestrictPublicBuckets" in caplog.text
+
+
+async def test_a_declared_policy_does_not_slip_past_a_concurrent_block(sites, monkeypatch, caplog):
+    site = await sites.add()
+    root, commit = Client(make_app(site.gateway), ROOT), site.gateway.commits.commit
+    await root.request("PUT", "/photos")
+    block = (
+        b"<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy>"
+        b"</PublicAccessBlockConfiguration>"
+    )
+
+    async def overtaken(command):
+        if getattr(command, "configuration", "") == "policy":
+            assert (await root.request("PUT", "/photos?publicAccessBlock", block)).status == 200
+        return await commit(command)
+
+    monkeypatch.setattr(site.gateway.commits, "commit", overtaken)
+
+    await apply_declarations(site.gateway, _declared())
+
+    assert "policy" not in find_bucket(site.index, "photos").configurations
+    assert "does not allow the declared public policy" in caplog.text

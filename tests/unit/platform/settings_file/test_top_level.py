@@ -1,5 +1,6 @@
 """Buckets and users at the top level of a stack."""
 
+import json
 import re
 from dataclasses import replace
 
@@ -122,8 +123,9 @@ def test_the_typed_stack_has_the_same_fields():
 
 def comparable(resources):
     """Drop the generated secrets and the temporary paths, which differ between two runs."""
-    text = re.sub(r"/[^']*/tmp\w+", "", repr(sorted(resources.items())))
-    return re.sub(r"'((?:secret_)?(?:access_)?key(?:_id)?|secret_key|value)': '[^']*'", r"\1", text)
+    # The inputs pass through protobuf's maps, whose order differs between processes.
+    text = re.sub(r'/[^"]*/tmp\w+', "", json.dumps(resources, sort_keys=True))
+    return re.sub(r'"((?:secret_)?(?:access_)?key(?:_id)?|secret_key|value)": "[^"]*"', r"\1", text)
 
 
 def test_moving_a_declaration_to_the_top_level_changes_no_resource():

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import re
+from dataclasses import fields
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
@@ -41,7 +42,7 @@ from rucket.config.storage import StorageSettings
 from rucket.config.tracing import TracingSettings
 from rucket.model.encoding.bind_address import BindAddress, parse_bind_address, parse_host
 from rucket.model.names import REGION_NAME
-from rucket.service.context import ConfiguredUser
+from rucket.service.context import DEFAULT_API_BEHAVIOR, ApiBehavior, ConfiguredUser
 from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX
 
 ENVIRONMENT_PREFIX: Final = "RUCKET__"
@@ -279,7 +280,7 @@ class ServerSettings(Section):
     profile: Literal["s3", "minio"] = "s3"
     dual_stack: bool = False
     region: Annotated[str, AfterValidator(_region)] = "us-east-1"
-    any_region: bool = False
+    any_region: bool = DEFAULT_API_BEHAVIOR.any_region
     cors_origins: tuple[Annotated[str, AfterValidator(_origin)], ...] = ()
     domains: Domains = ("s3.localhost",)
     custom_domains: Domains = ()
@@ -297,16 +298,16 @@ class ServerSettings(Section):
     requests_in_flight_max: int = Field(default=512, ge=1, le=100_000)
     max_body_size_bytes: int = Field(default=5 * 1024**3, ge=1024, le=5 * 1024**3)
     body_memory_bytes_max: int = Field(default=BODY_MEMORY_BYTES_MAX, ge=16 * 1024**2, le=1024**4)
-    aws_bucket_defaults: bool = False
-    ignore_acls: bool = False
-    strip_leading_slashes: bool = False
-    expire_uploads: bool = False
-    filter_bucket_list: bool = False
-    placeholder_roles: bool = False
-    max_session_s: int = Field(default=12 * 3600, ge=900, le=SESSION_S_MAX)
-    require_lock_checksums: bool = True
-    idempotent_aborts: bool = False
-    minio_tagging_status: bool = False
+    aws_bucket_defaults: bool = DEFAULT_API_BEHAVIOR.aws_bucket_defaults
+    ignore_acls: bool = DEFAULT_API_BEHAVIOR.ignore_acls
+    strip_leading_slashes: bool = DEFAULT_API_BEHAVIOR.strip_leading_slashes
+    expire_uploads: bool = DEFAULT_API_BEHAVIOR.expire_uploads
+    filter_bucket_list: bool = DEFAULT_API_BEHAVIOR.filter_bucket_list
+    placeholder_roles: bool = DEFAULT_API_BEHAVIOR.placeholder_roles
+    max_session_s: int = Field(default=DEFAULT_API_BEHAVIOR.max_session_s, ge=900, le=SESSION_S_MAX)
+    require_lock_checksums: bool = DEFAULT_API_BEHAVIOR.require_lock_checksums
+    idempotent_aborts: bool = DEFAULT_API_BEHAVIOR.idempotent_aborts
+    minio_tagging_status: bool = DEFAULT_API_BEHAVIOR.minio_tagging_status
     serves_clients: bool = True
     tls_cert: Path | None = None
     tls_key: Path | None = None
@@ -318,6 +319,11 @@ class ServerSettings(Section):
         return str(parse_bind_address(text))
 
     _memory_share: MemoryShare | None = PrivateAttr(None)
+
+    @property
+    def api_behavior(self) -> ApiBehavior:
+        """The settings that choose between the behaviors of S3 and MinIO."""
+        return ApiBehavior(**{each.name: getattr(self, each.name) for each in fields(ApiBehavior)})
 
     @property
     def memory_share(self) -> MemoryShare:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
-from rucket.model.buckets.compatibility import LIKE_S3, BucketCompatibility
+from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.buckets.declared_items import DeclaredItems
 from rucket.model.objects.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
@@ -72,6 +72,34 @@ class HostNames:
     custom_website_domains: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class ApiBehavior:
+    """The settings of the `server` section that choose between the behaviors of S3 and MinIO.
+
+    `rucket.config.settings.ServerSettings` documents them, and takes its defaults from this class.
+    """
+
+    any_region: bool = False
+    aws_bucket_defaults: bool = False
+    ignore_acls: bool = False
+    strip_leading_slashes: bool = False
+    expire_uploads: bool = False
+    filter_bucket_list: bool = False
+    placeholder_roles: bool = False
+    max_session_s: int = 12 * 3600
+    require_lock_checksums: bool = True
+    idempotent_aborts: bool = False
+    minio_tagging_status: bool = False
+
+    @property
+    def new_bucket_compatibility(self) -> BucketCompatibility:
+        """The MinIO behaviors that new buckets record."""
+        return BucketCompatibility(self.strip_leading_slashes, self.expire_uploads)
+
+
+DEFAULT_API_BEHAVIOR: Final = ApiBehavior()
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class ServiceSettings:
     """The settings that affect request handling. Instances compare by identity.
@@ -83,7 +111,7 @@ class ServiceSettings:
         sealing_key: The 32-byte key that encrypts secret access keys at rest.
         inline_size_bytes_max: Bodies up to this size are stored inline in the log and the index.
             If None, the limit depends on the number of nodes.
-        body_size_bytes_max: The maximum size of a request body.
+        max_body_size_bytes: The maximum size of a request body.
         requests_in_flight_max: The concurrency limit per worker. Further requests get SlowDown.
         body_idle_timeout_s: How long a client may be idle while sending a body.
         body_bytes_per_s_min: The minimum average upload rate, enforced after a grace period of
@@ -94,25 +122,16 @@ class ServiceSettings:
         lifecycle_day_ms: The length of a day in lifecycle rules.
         replication_targets: The remote replication targets, each with the users who may use it.
         notification_targets: The targets that bucket notification rules may refer to.
+        api: The choices between the behaviors of S3 and MinIO.
         endpoint: The URL that events report. It is `public_url`, or else the bound address.
         listeners_max: The number of clients per worker that may listen for events.
-        records_requesters: Whether changes have an origin even without notification targets.
-        new_buckets_ignore_acls: Whether new buckets accept and ignore ACLs.
-        new_bucket_compatibility: The MinIO behaviors that new buckets record.
+        record_requesters: Whether changes have an origin even without notification targets.
         idle_upload_s: The idle time after which a bucket may expire an upload, or 0 for never.
-        filters_bucket_list: Whether ListBuckets shows a restricted user the accessible buckets.
-        accepts_placeholder_roles: Whether STS ignores a RoleArn that names no local account.
-        max_session_s: The maximum duration of AssumeRole without a role.
-        requires_lock_checksums: Whether an upload with Object Lock must have a checksum.
-        has_idempotent_aborts: Whether aborting an upload that has ended succeeds.
-        uses_minio_tagging_status: Whether PutBucketTagging responds with 200.
-        uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
-        allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
-        offers_local_reads: Whether clients may read from this node's possibly stale index.
+        customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
+        local_reads: Whether clients may read from this node's possibly stale index.
         other_regions: The regions that replicate the same objects.
         signing_regions: The space-separated regions accepted in signatures, starting with this
             region.
-        accepts_any_region: Whether CreateBucket accepts an unknown region.
         cors_origins: The origins that are allowed for buckets without CORS rules.
         region_rank: This region's rank in commit IDs, or None if there are no other regions.
         issuers: The trusted OpenID Connect issuers, by URL.
@@ -133,17 +152,15 @@ class ServiceSettings:
     host_names: HostNames = HostNames()
     public_url: str = ""
     inline_size_bytes_max: int | None = None
-    body_size_bytes_max: int = 5 * 1024**3
+    max_body_size_bytes: int = 5 * 1024**3
     requests_in_flight_max: int = 512
     body_idle_timeout_s: float = 60.0
     body_bytes_per_s_min: int = 1024
     commit_timeout_s: float = 30.0
-    uses_aws_bucket_defaults: bool = False
-    allows_customer_keys_without_tls: bool = False
-    offers_local_reads: bool = False
+    customer_keys_without_tls: bool = False
+    local_reads: bool = False
     other_regions: tuple[str, ...] = ()
     signing_regions: str = ""
-    accepts_any_region: bool = False
     cors_origins: tuple[str, ...] = ()
     region_rank: int | None = None
     admin_networks: tuple[IPv4Network | IPv6Network, ...] = ()
@@ -154,18 +171,11 @@ class ServiceSettings:
     notification_targets: tuple[NotificationTarget, ...] = ()
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
     declared: DeclaredItems = field(default_factory=DeclaredItems)
-    new_buckets_ignore_acls: bool = False
+    api: ApiBehavior = DEFAULT_API_BEHAVIOR
     endpoint: str = ""
     listeners_max: int = 128
-    records_requesters: bool = False
-    new_bucket_compatibility: BucketCompatibility = LIKE_S3
+    record_requesters: bool = False
     idle_upload_s: float = 86_400.0
-    filters_bucket_list: bool = False
-    accepts_placeholder_roles: bool = False
-    max_session_s: int = 12 * 3600
-    requires_lock_checksums: bool = True
-    has_idempotent_aborts: bool = False
-    uses_minio_tagging_status: bool = False
     is_one_machine: bool = field(default=False, kw_only=True)
     node_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
     region_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)

@@ -191,7 +191,7 @@ class S3Application:
             UploadRefusals(context, self._contended, observer) if audit is None else None
         )
         self._records_origins = bool(
-            context.settings.notification_targets or context.settings.records_requesters
+            context.settings.notification_targets or context.settings.record_requesters
         )
         self._health = HealthChecks(context)
         self._gate = gate_of(context)
@@ -384,7 +384,7 @@ class S3Application:
         if exchange.raw_path == admin.CLUSTER_STATUS_PATH:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
-            return self._context.settings.offers_local_reads and not is_iam_request(exchange)
+            return self._context.settings.local_reads and not is_iam_request(exchange)
         return allows_stale_reads(self._context, bucket_name)
 
     async def _admit_under_contention(self, exchange: Exchange) -> None:

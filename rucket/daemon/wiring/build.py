@@ -50,7 +50,6 @@ from rucket.devices.node_devices import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
-from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
 from rucket.model.identifiers.commit_ids import rank_of
 from rucket.net.cluster.member_identity import derive_key
@@ -519,7 +518,7 @@ def _build_client(
         index_reader = CachingIndexReader(index_reader, row_versions)
     index_reader = event_loop_index(settings, index_reader, node)
     if (
-        service_settings.records_requesters
+        service_settings.record_requesters
         or settings.notifications.targets
         or settings.events.sink != "none"
     ):
@@ -652,7 +651,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         started_at_ms=now_ms,
         admin_networks=tuple(map(ipaddress.ip_network, settings.server.admin_networks)),
         inline_size_bytes_max=settings.storage.inline_size_bytes_max,
-        body_size_bytes_max=settings.server.max_body_size_bytes,
+        max_body_size_bytes=settings.server.max_body_size_bytes,
         requests_in_flight_max=settings.server.requests_in_flight_max,
         body_idle_timeout_s=settings.server.body_idle_timeout_s,
         body_bytes_per_s_min=settings.server.body_bytes_per_s_min,
@@ -662,27 +661,16 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         replication_targets=settings.replication.users_by_target(),
         endpoint=settings.server.public_url or f"{scheme}://{settings.server.bind_address}",
         listeners_max=settings.notifications.listeners_max,
-        records_requesters=settings.notifications.record_requesters,
+        record_requesters=settings.notifications.record_requesters,
         notification_targets=tuple(each.target for each in settings.notifications.targets),
-        new_buckets_ignore_acls=settings.server.ignore_acls,
-        new_bucket_compatibility=BucketCompatibility(
-            settings.server.strip_leading_slashes, settings.server.expire_uploads
-        ),
+        api=settings.server.api_behavior,
         idle_upload_s=settings.storage.lifecycle.idle_upload_s,
-        filters_bucket_list=settings.server.filter_bucket_list,
-        accepts_placeholder_roles=settings.server.placeholder_roles,
-        max_session_s=settings.server.max_session_s,
-        requires_lock_checksums=settings.server.require_lock_checksums,
-        has_idempotent_aborts=settings.server.idempotent_aborts,
-        uses_minio_tagging_status=settings.server.minio_tagging_status,
-        uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,
-        allows_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
-        offers_local_reads=settings.cluster.local_reads,
+        customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
+        local_reads=settings.cluster.local_reads,
         serves_clients=settings.server.serves_clients,
         other_regions=tuple(name for name in settings.geo.addresses if name != local_region),
         signing_regions=" ".join((local_region, *settings.geo.addresses))
         + (" *" if settings.server.any_region else ""),
-        accepts_any_region=settings.server.any_region,
         cors_origins=settings.server.cors_origins,
         region_rank=rank_of(local_region, settings.geo.addresses)
         if settings.geo.is_enabled

@@ -19,7 +19,7 @@ _logger = logging.getLogger(__name__)
 
 async def warn_about_enabled_acls(context: ServiceContext, declarations: Declarations) -> None:
     """Logs the command that converts the affected buckets."""
-    affects_all = context.settings.new_buckets_ignore_acls
+    affects_all = context.settings.api.ignore_acls
     upload_buckets = {each.name for each in declarations.buckets if each.accepts_anonymous_uploads}
     if not (affects_all or upload_buckets):
         return

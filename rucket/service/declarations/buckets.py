@@ -135,7 +135,7 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     bucket without its lock or policy.
     """
     await require_support(context, declared.documents)
-    uses_aws_defaults = context.settings.uses_aws_bucket_defaults
+    uses_aws_defaults = context.settings.api.aws_bucket_defaults
     ownership = "ObjectWriter" if uses_aws_defaults and declared.has_grants else ""
     defaults = configurations_of_new_bucket(
         root.canonical_id, NO_ACL, ownership, is_locked=False, uses_aws_defaults=uses_aws_defaults
@@ -146,12 +146,12 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
         _check_grantees(context, declared.acl)
         defaults[ACL] = encode_configuration(_with_owner(declared.acl, root.canonical_id))
     if not declared.chooses_acl_mode and (
-        context.settings.new_buckets_ignore_acls
+        context.settings.api.ignore_acls
         or (declared.accepts_anonymous_uploads and not uses_aws_defaults)
     ):
         defaults = with_acls_ignored(defaults, context.index.read(cluster_version))
     defaults |= compatibility_documents(
-        context.settings.new_bucket_compatibility, context.index.read(cluster_version)
+        context.settings.api.new_bucket_compatibility, context.index.read(cluster_version)
     )
     documents = {name: _stored_form(context, name, it) for name, it in declared.documents.items()}
     command = CreateBucket(

@@ -174,7 +174,7 @@ async def create_bucket(
     checked_name = check_bucket_name(name)
     local_region = context.settings.region
     if location_constraint not in ("", local_region, *context.settings.other_regions):
-        if not context.settings.accepts_any_region:
+        if not context.settings.api.any_region:
             raise IllegalLocationConstraintException(
                 f"The {location_constraint} location constraint is incompatible for the region "
                 "specific endpoint this request was sent to.",
@@ -186,12 +186,12 @@ async def create_bucket(
         acl,
         object_ownership,
         is_locked=is_locked,
-        uses_aws_defaults=context.settings.uses_aws_bucket_defaults,
+        uses_aws_defaults=context.settings.api.aws_bucket_defaults,
     )
-    if context.settings.new_buckets_ignore_acls:
+    if context.settings.api.ignore_acls:
         configurations = with_acls_ignored(configurations, context.index.read(cluster_version))
     configurations |= compatibility_documents(
-        context.settings.new_bucket_compatibility, context.index.read(cluster_version)
+        context.settings.api.new_bucket_compatibility, context.index.read(cluster_version)
     )
     if tagging is not None:
         configurations[TAGGING] = encode_configuration(tagging)

@@ -304,7 +304,7 @@ async def _await_removal(removing: Awaitable[None]) -> None:
 
 
 def _check_size(context: ServiceContext, size_bytes: int) -> None:
-    size_bytes_max = context.settings.body_size_bytes_max
+    size_bytes_max = context.settings.max_body_size_bytes
     if size_bytes > size_bytes_max:
         raise EntityTooLarge(ProposedSize=str(size_bytes), MaxSizeAllowed=str(size_bytes_max))
 

@@ -79,7 +79,9 @@ async def narrow(context: ServiceContext, caller: Caller, request: SessionReques
             "parameters."
         )
     _refuse_if_denied(caller, request)
-    duration_s = duration_within(request, context.settings.max_session_s, "limit for AssumeRole")
+    duration_s = duration_within(
+        request, context.settings.api.max_session_s, "limit for AssumeRole"
+    )
     link = new_link(context, request, caller.access.requester.account_id)
     link = msgspec.structs.replace(link, is_narrowing=True)
     return await issue(context, _derive_session(context, source, link, duration_s))
@@ -140,7 +142,7 @@ def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:
     if caller.token is None:
         credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)
         origin = key_origin(caller.access_key_id, credentials)
-        lifetime_s = max(LIFETIME_S_MAX, context.settings.max_session_s)
+        lifetime_s = max(LIFETIME_S_MAX, context.settings.api.max_session_s)
         return SessionClaims(origin, (), now_ms, now_ms + lifetime_s * 1000)
     _, claims = resolve_session(context, caller.access_key_id, caller.token, now_ms)
     if len(claims.links) >= CHAIN_LENGTH_MAX:

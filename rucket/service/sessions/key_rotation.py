@@ -145,7 +145,7 @@ class SessionKeys:
         return self._context.clock.wall_ms() - key.state.created_ms >= ROTATION_INTERVAL_MS
 
     def _expired(self, keys: list[UsableKey]) -> list[UsableKey]:
-        extension_s = max(0, self._context.settings.max_session_s - SHARE_LINK_S_MAX)
+        extension_s = max(0, self._context.settings.api.max_session_s - SHARE_LINK_S_MAX)
         limit_ms = self._context.clock.wall_ms() - RETENTION_MS - extension_s * 1000
         return [key for key in keys if 0 < key.state.retired_ms <= limit_ms]
 

@@ -168,7 +168,7 @@ def _is_placeholder(call: Call, role_arn: str) -> bool:
     malformed the rest is.
     """
     settings, is_conventional = call.context.settings, _PLACEHOLDER_ARN.fullmatch(role_arn)
-    if not (is_conventional or settings.accepts_placeholder_roles):
+    if not (is_conventional or settings.api.placeholder_roles):
         return False
     account_id = call.request.requester.account_id
     if _ends_with_role(call, role_arn):
@@ -203,7 +203,7 @@ def _session_request(call: Call) -> SessionRequest:
     settings = call.context.settings
     # Each operation later applies the limit of its own role, issuer or setting.
     issuer_limits_s = (issuer.max_session_s for issuer in settings.issuers.values())
-    limit_s = max(ROLE_DURATION_S_MAX, settings.max_session_s, *issuer_limits_s)
+    limit_s = max(ROLE_DURATION_S_MAX, settings.api.max_session_s, *issuer_limits_s)
     role_arn = call.text("RoleArn", "")
     if _is_placeholder(call, role_arn):
         role_arn = ""

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import ServiceUnavailable
+from rucket.service.context import ApiBehavior
 from rucket.service.s3.multipart import abort_upload
 from tests.simulation.geo.coordinated import (
     NAMES,
@@ -90,7 +91,9 @@ def _use_idempotent_aborts(monkeypatch: pytest.MonkeyPatch, names: tuple[str, ..
     monkeypatch.setattr(
         RegionWorld,
         "_service_settings",
-        lambda region: replace(settings_of(region), has_idempotent_aborts=region.name in names),
+        lambda region: replace(
+            settings_of(region), api=ApiBehavior(idempotent_aborts=region.name in names)
+        ),
     )
 
 

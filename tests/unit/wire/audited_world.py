@@ -42,7 +42,7 @@ class Sink:
 
 class World:
     def __init__(self, scope="all", queue_bytes_max=1 << 20):
-        self.node = node = Node(replace(SETTINGS, allows_customer_keys_without_tls=True))
+        self.node = node = Node(replace(SETTINGS, customer_keys_without_tls=True))
         commits = AuditedCommits(node.commits, node.index, ("file", "webhook"))
         self.gateway = gateway = replace(node.gateway, commits=commits)
         self.sink = Sink()

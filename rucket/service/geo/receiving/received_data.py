@@ -23,9 +23,9 @@ async def store_received(
     context: ServiceContext, data: bytes, storage_class: str, sealer: StreamSealer | None
 ) -> Content:
     """Stores the data or a piece of a version as a blob, which the caller commits or discards."""
-    if len(data) > context.settings.body_size_bytes_max:  # That limit applies only to clients.
+    if len(data) > context.settings.max_body_size_bytes:  # That limit applies only to clients.
         context = replace(
-            context, settings=replace(context.settings, body_size_bytes_max=len(data))
+            context, settings=replace(context.settings, max_body_size_bytes=len(data))
         )
     stored = await ingest(context, _Data(data), storage_class, may_be_inline=False, sealer=sealer)
     return stored.content

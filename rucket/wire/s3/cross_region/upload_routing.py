@@ -116,7 +116,7 @@ async def respond_from_upload_region(
     refusals: list[S3Response] = []
     failed_region = ""
     # A region that lacks the upload may also report success, so every region must get the abort.
-    asks_all = route.name == "AbortMultipartUpload" and context.settings.has_idempotent_aborts
+    asks_all = route.name == "AbortMultipartUpload" and context.settings.api.idempotent_aborts
     for region in regions:
         try:
             response = await _send_request(exchange, request, context, route, region, body)

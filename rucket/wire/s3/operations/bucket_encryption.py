@@ -89,7 +89,7 @@ def _retained_blocked_types(context: ServiceContext, bucket: BucketInfo) -> tupl
     SSE-C by accident.
     """
     document = bucket.configurations.get(BUCKET_CONFIGURATION)
-    if document is None or not context.settings.uses_aws_bucket_defaults:
+    if document is None or not context.settings.api.aws_bucket_defaults:
         return ()
     blocked = read_server_side_encryption_configuration(document).blocked
     return ("SSE-C",) if "SSE-C" in blocked else ()

@@ -52,7 +52,7 @@ async def put_bucket_tagging(request: S3Request, context: ServiceContext) -> S3R
     tags = read_configuration(body, _TAGGING_ROOT, Tagging).tag_set.tag
     check_tags(tags, BUCKET_TAGS_MAX)
     await retry_if_overtaken(lambda: _replace_tags(request, context, "PutBucketTagging", tags))
-    return S3Response() if context.settings.uses_minio_tagging_status else S3Response(_NO_CONTENT)
+    return S3Response() if context.settings.api.minio_tagging_status else S3Response(_NO_CONTENT)
 
 
 async def delete_bucket_tagging(request: S3Request, context: ServiceContext) -> S3Response:

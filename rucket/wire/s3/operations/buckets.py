@@ -58,15 +58,12 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     tags = tuple(Tag(key=key, value=value) for key, value in configuration.tags)
     check_tags(tags, BUCKET_TAGS_MAX)
     headers = request.headers
-    if context.settings.new_buckets_ignore_acls:
+    if context.settings.api.ignore_acls:
         headers = {name: headers[name] for name in headers.keys() - {*ACL_HEADERS, _OWNERSHIP}}
     acl, ownership = acl_of_headers(headers, context), _ownership(headers)
     _authorize_creation(request, headers, configuration.location_constraint, tags)
     check_namespace(context, request, configuration.location_constraint)
-    if (
-        context.settings.new_buckets_ignore_acls
-        or context.settings.new_bucket_compatibility != LIKE_S3
-    ):
+    if context.settings.api.ignore_acls or context.settings.api.new_bucket_compatibility != LIKE_S3:
         await await_startup_version(context)
     await buckets.create_bucket(
         context,
@@ -152,7 +149,7 @@ async def list_buckets(request: S3Request, context: ServiceContext) -> S3Respons
     limit = parse_limit(request.query, "max-buckets", default=BUCKETS_MAX, minimum=1)
     access, arn = operation_access(request, "ListBuckets"), f"{BUCKET_ARN_PREFIX}*"
     is_filtered = (
-        context.settings.filters_bucket_list
+        context.settings.api.filter_bucket_list
         and not request.requester.is_anonymous
         and not decide_action(access, arn).is_allowed
     )

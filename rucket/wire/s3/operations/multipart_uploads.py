@@ -111,7 +111,7 @@ async def upload_part(request: S3Request, context: ServiceContext) -> S3Response
     await check_contents(
         request,
         "UploadPart",
-        is_locked=is_locked and context.settings.requires_lock_checksums,
+        is_locked=is_locked and context.settings.api.require_lock_checksums,
         upload=upload,
     )
     check_customer_key(request, context.settings, template.encryption)
@@ -260,6 +260,6 @@ async def abort_multipart_upload(request: S3Request, context: ServiceContext) ->
     try:
         await abort_upload(context, requested_upload(request, bucket))
     except NoSuchUpload:
-        if not context.settings.has_idempotent_aborts:
+        if not context.settings.api.idempotent_aborts:
             raise
     return S3Response(_NO_CONTENT)

@@ -81,7 +81,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
         fields,
         request.bucket or "",
         context.clock.wall_ms(),
-        context.settings.body_size_bytes_max,
+        context.settings.max_body_size_bytes,
     )
     headers = _headers(fields)
     refuse_unsupported_headers(request.method, "PostObject", headers)

@@ -78,6 +78,6 @@ async def check_put(
     metadata = new_metadata(context, bucket, request.requester, describe_object(request, context))
     is_locked = metadata.retention is not None or LEGAL_HOLD in request.headers
     await check_contents(
-        request, "PutObject", is_locked=is_locked and context.settings.requires_lock_checksums
+        request, "PutObject", is_locked=is_locked and context.settings.api.require_lock_checksums
     )
     return bucket, metadata

@@ -229,7 +229,7 @@ class RequestBody(Body):
         self._incoming = incoming
         self._tasks = tasks
         self.memory = memory
-        self._size_bytes_max = settings.body_size_bytes_max
+        self._size_bytes_max = settings.max_body_size_bytes
         self._content_length = parse_content_length(headers.get("content-length"))
         self._decoder: ChunkedPayloadDecoder | None = None
         self._hashes_chunks = False

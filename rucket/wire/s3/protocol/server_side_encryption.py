@@ -389,7 +389,7 @@ def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) ->
         return None
     algorithm = headers.get(f"{prefix}algorithm")
     text, digest = headers.get(f"{prefix}key"), headers.get(f"{prefix}key-md5")
-    if request.scheme != "https" and not settings.allows_customer_keys_without_tls:
+    if request.scheme != "https" and not settings.customer_keys_without_tls:
         raise InvalidRequest(
             "Requests specifying Server Side Encryption with Customer provided keys must be made "
             "over a secure connection."

@@ -40,11 +40,7 @@ def check_namespace(context: ServiceContext, request: S3Request, location: str |
     is_own = found is not None and found["account"] == own
     if namespace == _GLOBAL and (is_own or not is_reserved):
         return
-    if (
-        found is None
-        or not is_own
-        or not (found["region"] == region or settings.accepts_any_region)
-    ):
+    if found is None or not is_own or not (found["region"] == region or settings.api.any_region):
         raise InvalidBucketNamespace(
             "The bucket name does not belong to your account's regional namespace. Use a name "
             f"that ends with -{own}-{region}-an.",

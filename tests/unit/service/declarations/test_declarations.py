@@ -14,7 +14,7 @@ from rucket.model.errors import CommitUnknownError, ConfigurationError, RegionUn
 from rucket.model.messages.region_messages import RegionHandshake
 from rucket.model.records import StreamPosition
 from rucket.service.admin.quotas import get_quota
-from rucket.service.context import ServiceContext
+from rucket.service.context import ApiBehavior, ServiceContext
 from rucket.service.declarations import startup
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
 from rucket.service.declarations.plan import Declarations
@@ -139,7 +139,7 @@ async def test_anonymous_clients_get_only_the_declared_access(
     sites: Sites, access: str, statuses: list[int], *, is_as_aws: bool
 ) -> None:
     gateway = (await sites.add()).gateway
-    settings = replace(gateway.settings, uses_aws_bucket_defaults=is_as_aws)
+    settings = replace(gateway.settings, api=ApiBehavior(aws_bucket_defaults=is_as_aws))
     gateway = replace(gateway, settings=settings)
     text = f'declare.buckets = [{{name = "site", anonymous = "{access}"}}]'
     await apply_declarations(gateway, _declared(text))
@@ -445,14 +445,15 @@ async def test_websites_and_access_settings_are_added_to_an_existing_bucket(site
         assert (await root.request("GET", f"/site?{resource}")).texts(path) == [value]
 
 
-@pytest.mark.parametrize(
-    "defaults", [{}, {"uses_aws_bucket_defaults": True}, {"new_buckets_ignore_acls": True}]
-)
+@pytest.mark.parametrize("defaults", [{}, {"aws_bucket_defaults": True}, {"ignore_acls": True}])
 async def test_a_restart_does_not_restore_a_revoked_acl(sites, defaults, caplog):
     declared = _declared('declare.buckets = [{name = "site", acl = "public-read"}]')
     gateway = (await sites.add()).gateway
     gateway = replace(
-        gateway, settings=replace(gateway.settings, declared=declared.by_name(), **defaults)
+        gateway,
+        settings=replace(
+            gateway.settings, declared=declared.by_name(), api=ApiBehavior(**defaults)
+        ),
     )
     await apply_declarations(gateway, declared)
     assert await _status(gateway, None, "GET", "/site") == 200

@@ -212,7 +212,7 @@ def test_a_cancelled_request_leaves_nothing(seed: int) -> None:
 def test_a_declared_size_beyond_the_limit_is_refused_unread(world: World) -> None:
     """Nothing of the body is asked for, so that the client isn't told to go on."""
     payload = TestPayload(world.tasks, b"")
-    payload.size_bytes = world.gateway.settings.body_size_bytes_max + 1
+    payload.size_bytes = world.gateway.settings.max_body_size_bytes + 1
 
     with pytest.raises(EntityTooLarge):
         world.run(ingest(world.gateway, payload, "STANDARD"))

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from rucket.model.records import NULL_VERSION, Content, Tombstone
+from rucket.service.context import ApiBehavior
 from rucket.service.notifications import live_events
 from rucket.state.commands import MergeRemoval, MergeVersion
 from rucket.wire.s3 import event_listening
@@ -183,7 +184,7 @@ IF_TAGGED = {"Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secre
     ],
 )
 async def test_an_event_has_only_the_details_that_the_listener_may_read(statements, expected):
-    world = await new_world(requires_lock_checksums=False)
+    world = await new_world(api=ApiBehavior(require_lock_checksums=False))
     await world.alice.request("PUT", "/vault", b"", {"x-amz-bucket-object-lock-enabled": "true"})
     user = await user_below(world)
     await user.may(*statements)

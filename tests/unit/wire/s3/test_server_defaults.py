@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from rucket.service.context import ApiBehavior
 from rucket.wire.app import make_app
 from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credential
 from tests.unit.fakes import ALICE, SETTINGS
@@ -75,7 +76,7 @@ async def test_any_region_is_accepted_only_on_request() -> None:
         parse_credential(credential, "us-east-1")
 
     setting = Setting()
-    gateway = setting.node.with_settings(replace(SETTINGS, accepts_any_region=True))
+    gateway = setting.node.with_settings(replace(SETTINGS, api=ApiBehavior(any_region=True)))
     body = (
         b"<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint>"
         b"</CreateBucketConfiguration>"

@@ -109,7 +109,7 @@ async def test_a_slow_copy_and_a_slow_completion_report_their_versions() -> None
 
 async def test_a_slow_copy_keeps_its_encryption_headers() -> None:
     setting = await _with_source()
-    settings = replace(SETTINGS, allows_customer_keys_without_tls=True)
+    settings = replace(SETTINGS, customer_keys_without_tls=True)
     setting.node.gateway = setting.node.with_settings(settings)
     quick = await _slow_client(setting, 0).request("PUT", "/bucket/a", b"", COPY | SSE_C)
     slow = await _slow_client(setting, 0.5).request("PUT", "/bucket/b", b"", COPY | SSE_C)

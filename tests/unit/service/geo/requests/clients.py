@@ -4,6 +4,7 @@ import hashlib
 import json
 from dataclasses import replace
 
+from rucket.service.context import ApiBehavior
 from rucket.service.geo.conflicts import list_conflicts
 from rucket.service.geo.requests.coordination import RegionCoordinator
 from rucket.service.geo.sending.peers import Peer
@@ -40,7 +41,9 @@ class Gateway:
     def __init__(self, region):
         self.region, self.name, site = region, region.name, region.site
         peers = [Peer(link, link, link, link) for link in region.links.values()]
-        settings = replace(site.gateway.settings, accepts_any_region=True, signing_regions="")
+        settings = replace(
+            site.gateway.settings, api=ApiBehavior(any_region=True), signing_regions=""
+        )
         context = replace(site.gateway, settings=settings)
         self.context = replace(context, commits=RegionCoordinator(context, site._outgoing, peers))
         self.iam = Iam(self.context, *ROOT_KEY)

@@ -138,7 +138,7 @@ def test_a_rewrite_cannot_publish_an_object_while_public_acls_are_blocked(store:
 
 
 def test_a_revert_cannot_write_an_object_with_a_blocked_encryption_type(store: Store) -> None:
-    store.restart(allows_customer_keys_without_tls=True)
+    store.restart(customer_keys_without_tls=True)
     set_versioning(store)
     key, prefix = bytes(32), "x-amz-server-side-encryption-customer"
     digest = hashlib.md5(key, usedforsecurity=False).digest()

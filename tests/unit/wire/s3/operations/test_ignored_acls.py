@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from rucket.config.bucket_documents import anonymous_policy, json_bytes
+from rucket.service.context import ApiBehavior
 from rucket.service.declarations.acl_warnings import warn_about_enabled_acls
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
@@ -48,7 +49,7 @@ def _declared(name, access):
     ],
 )
 def test_acl_headers_need_no_permission_and_grant_nothing(store, acl):
-    store.restart(new_buckets_ignore_acls=True)
+    store.restart(api=ApiBehavior(ignore_acls=True))
     actions = ["s3:CreateBucket", "s3:PutObject", "s3:GetObject"]
     app = store.user("app", policy({"Action": actions, "Resource": "*"}))
 
@@ -105,7 +106,7 @@ def test_the_mode_survives_rewriting_the_ownership_controls_and_a_transfer(store
 def test_uploads_stay_private_before_the_upgrade_is_finalized(store, monkeypatch):
     for module in ("s3.buckets", "node_versions"):
         monkeypatch.setattr(f"rucket.service.{module}.cluster_version", lambda _: 5)
-    store.restart(new_buckets_ignore_acls=True)
+    store.restart(api=ApiBehavior(ignore_acls=True))
     for target in ("/new", "/new/a"):
         assert _send(store.root, "PUT", target, _PUBLIC).status == 200
         assert store.nobody.request("GET", target).code == "AccessDenied"
@@ -124,7 +125,7 @@ def test_only_the_owner_reads_anonymous_uploads_to_a_declared_bucket(store):
 
 @pytest.mark.parametrize("is_declared", [False, True])
 def test_a_warning_names_an_existing_bucket_until_it_is_converted(store, caplog, is_declared):
-    store.restart(new_buckets_ignore_acls=not is_declared)
+    store.restart(api=ApiBehavior(ignore_acls=not is_declared))
     store.root.request("PUT", "/other")
     declarations = Declarations((_declared("data", "upload"),) if is_declared else ())
     store.runner.run(apply_declarations(store.gateway, declarations))

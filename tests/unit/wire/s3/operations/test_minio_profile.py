@@ -5,8 +5,8 @@ import json
 import pytest
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
-from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.observe.metrics.job_metrics import LifecycleMetrics
+from rucket.service.context import ApiBehavior
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
 from rucket.service.s3 import objects
@@ -15,7 +15,7 @@ from rucket.state.rows import applied_position, find_bucket
 from tests.unit.service.sessions.store import HOUR_MS, policy, reading
 from tests.unit.wire.audited_world import World
 
-_BOTH = BucketCompatibility(strip_leading_slashes=True, expire_uploads=True)
+_BOTH = ApiBehavior(strip_leading_slashes=True, expire_uploads=True)
 _PATH = "/_admin/v1/buckets/data/compatibility"
 _DAY_S = 86_400
 
@@ -36,12 +36,12 @@ def _uploads_after(store, hours, bucket="data"):
 
 
 def test_only_new_buckets_get_the_behaviors_and_they_keep_them(store):
-    store.restart(new_bucket_compatibility=_BOTH)
+    store.restart(api=_BOTH)
     store.root.request("PUT", "/new")
     store.root.request("PUT", "/data")
     declared = Declarations((DeclaredBucket("declared"), DeclaredBucket("data")))
     store.runner.run(apply_declarations(store.gateway, declared))
-    for settings in ({"new_bucket_compatibility": _BOTH}, {}):
+    for settings in ({"api": _BOTH}, {}):
         store.restart(**settings)
         for bucket, key, uploads in (("new", "x", ()), ("declared", "x", ()), ("data", "/x", "u")):
             store.root.request("PUT", f"/{bucket}//x", b"x")
@@ -53,7 +53,7 @@ def test_only_new_buckets_get_the_behaviors_and_they_keep_them(store):
 def test_nothing_is_recorded_before_the_upgrade_is_finalized(store, monkeypatch):
     for module in ("s3.buckets", "node_versions"):
         monkeypatch.setattr(f"rucket.service.{module}.cluster_version", lambda _: 5)
-    store.restart(new_bucket_compatibility=_BOTH)
+    store.restart(api=_BOTH)
     store.root.request("PUT", "/new")
     store.root.request("PUT", "/new//x", b"x")
     assert store.root.request("GET", "/new")["Key"] == "/x"
@@ -140,7 +140,7 @@ def test_a_restricted_user_pages_through_the_accessible_buckets(store):
     )
     app = store.user("app", document)
     assert app.request("GET", "/").code == "AccessDenied"
-    store.restart(filters_bucket_list=True)
+    store.restart(api=ApiBehavior(filter_bucket_list=True))
     first = app.request("GET", "/?max-buckets=1")
     second = app.request("GET", f"/?continuation-token={first['ContinuationToken']}")
     assert (first.texts("Name"), second.texts("Name")) == (["data"], ["logs"])
@@ -153,13 +153,13 @@ def test_a_restricted_user_pages_through_the_accessible_buckets(store):
 def test_a_placeholder_role_gives_only_the_callers_permissions(store, arn):
     app = store.user("app", reading("a/"))
     assert app.assume(arn) != "ok"
-    store.restart(accepts_placeholder_roles=True)
+    store.restart(api=ApiBehavior(placeholder_roles=True))
     session = app.session(RoleArn=arn)
     assert (session.get("a/1"), session.get("b/1")) == ("ok", "AccessDenied")
 
 
 def test_a_missing_role_in_a_local_account_is_not_a_placeholder(store):
-    store.restart(accepts_placeholder_roles=True)
+    store.restart(api=ApiBehavior(placeholder_roles=True))
     for caller in (store.user("app"), store.alice):
         assert caller.assume(f"arn:aws:iam::{store.account}:role/deleted") == "AccessDenied"
         assert caller.assume(f"arn:aws:iam:{store.account}:role/typo") == "ValidationError"
@@ -167,7 +167,7 @@ def test_a_missing_role_in_a_local_account_is_not_a_placeholder(store):
 
 @pytest.mark.parametrize("account", ["", "12345678901", "123456789012"])
 def test_a_local_role_with_a_wrong_account_is_not_a_placeholder(store, account):
-    store.restart(accepts_placeholder_roles=True)
+    store.restart(api=ApiBehavior(placeholder_roles=True))
     store.role("narrow", reading("a/"))
     app = store.user("app", reading(""))
     assert app.assume(f"arn:aws:iam::{account}:role/narrow") == "AccessDenied"
@@ -182,13 +182,13 @@ def test_a_local_role_with_a_wrong_account_is_not_a_placeholder(store, account):
     ],
 )
 def test_a_malformed_arn_that_names_a_local_role_is_not_a_placeholder(store, arn):
-    store.restart(accepts_placeholder_roles=True)
+    store.restart(api=ApiBehavior(placeholder_roles=True))
     store.role("narrow", reading("a/"))
     assert store.user("app", reading("")).assume(arn) == "ValidationError"
 
 
 def test_a_web_identity_cannot_skip_a_role_through_a_malformed_arn(store):
-    store.restart({"policies_claim": "policy"}, accepts_placeholder_roles=True)
+    store.restart({"policies_claim": "policy"}, api=ApiBehavior(placeholder_roles=True))
     store.role("narrow", reading("a/"))
     token = store.id_token(policy="readwrite")
     assert store.exchange(token, RoleArn="arn:aws:iam::$ACCOUNT:role/other") == "ok"
@@ -244,7 +244,7 @@ def test_a_deny_of_subfolders_does_not_match_a_key_through_its_other_spelling(st
 
 @pytest.mark.parametrize(("is_lenient", "expected"), [(True, "ok"), (False, "NoSuchUpload")])
 def test_aborting_an_upload_that_has_ended_succeeds_only_as_in_minio(store, is_lenient, expected):
-    store.restart(has_idempotent_aborts=is_lenient)
+    store.restart(api=ApiBehavior(idempotent_aborts=is_lenient))
     upload_id = store.root.request("POST", "/data/a?uploads")["UploadId"]
     assert store.root.request("DELETE", f"/data/a?uploadId={upload_id}").code == "ok"
     for each in (upload_id, "an-ID-from-MinIO"):
@@ -255,7 +255,7 @@ def test_aborting_an_upload_that_has_ended_succeeds_only_as_in_minio(store, is_l
 def test_a_long_session_outlives_key_rotations_and_then_expires(store):
     app = store.user("app", reading(""))
     assert app.call("AssumeRole", DurationSeconds=_DAY_S).code == "ValidationError"
-    store.restart(max_session_s=100 * _DAY_S)
+    store.restart(api=ApiBehavior(max_session_s=100 * _DAY_S))
     session = app.session(DurationSeconds=100 * _DAY_S)
     for expected in ("ok", "ok", "ok", "ExpiredToken"):
         store.advance(31 * 24 * HOUR_MS)
@@ -265,14 +265,14 @@ def test_a_long_session_outlives_key_rotations_and_then_expires(store):
 
 @pytest.mark.parametrize("status", [200, 204])
 def test_the_status_of_bucket_tagging_follows_the_setting(store, status):
-    store.restart(uses_minio_tagging_status=status == 200)
+    store.restart(api=ApiBehavior(minio_tagging_status=status == 200))
     body = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
     assert store.root.request("PUT", "/data?tagging", body).answer.status == status
 
 
 @pytest.mark.parametrize(("is_required", "code"), [(True, "InvalidRequest"), (False, "ok")])
 def test_a_locked_upload_needs_a_checksum_only_if_the_setting_requires_it(store, is_required, code):
-    store.restart(requires_lock_checksums=is_required)
+    store.restart(api=ApiBehavior(require_lock_checksums=is_required))
     store.root.request("PUT", "/vault", **{"x-amz-bucket-object-lock-enabled": "true"})
     lock = {"x-amz-object-lock-legal-hold": "ON"}
     upload_id = store.root.request("POST", "/vault/a?uploads", **lock)["UploadId"]

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from rucket.service.context import ApiBehavior
 from rucket.wire.app import make_app
 from tests.unit.fakes import SETTINGS, Node
 from tests.unit.in_process_client import Client
@@ -20,7 +21,7 @@ ALLOW = (
 
 async def _with_bucket(*, as_aws: bool) -> Client:
     settings = replace(
-        SETTINGS, uses_aws_bucket_defaults=as_aws, allows_customer_keys_without_tls=True
+        SETTINGS, api=ApiBehavior(aws_bucket_defaults=as_aws), customer_keys_without_tls=True
     )
     client = Client(make_app(Node(settings).gateway))
     await client.request("PUT", "/bucket")

@@ -60,7 +60,7 @@ def read(
     declared: str = "UNSIGNED-PAYLOAD",
     size_bytes_max: int = 1000,
     memory: UploadMemory | None = None,
-    body_size_bytes_max: int = 500,
+    max_body_size_bytes: int = 500,
 ) -> bytes:
     """The payload of a body that comes in these pieces, verified."""
     charge = MemoryCharge(memory or UploadMemory())
@@ -72,7 +72,7 @@ def read(
             Transfer(deque(pieces)).receive, headers, tasks, FakeClock(), SETTINGS
         )
         promises = parse_declared_digests(headers, context, checksum_covers_body=True)
-        settings = replace(SETTINGS, body_size_bytes_max=body_size_bytes_max)
+        settings = replace(SETTINGS, max_body_size_bytes=max_body_size_bytes)
         request_body = RequestBody(incoming, headers, context, promises, settings, tasks, charge)
         return await read_small_body(request_body, size_bytes_max)
 

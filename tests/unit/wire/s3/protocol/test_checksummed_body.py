@@ -57,7 +57,7 @@ async def test_nothing_is_hashed_twice(
     tasks = AsyncioTasks(1)
     context = SigningContext(b"", "", "", "", parse_payload_hash(payload_hash))
     transfer = Transfer(deque([DATA[:4], DATA[4:]]))
-    settings = replace(SETTINGS, body_size_bytes_max=500)
+    settings = replace(SETTINGS, max_body_size_bytes=500)
     incoming = IncomingBytes(transfer.receive, headers, tasks, FakeClock(), settings)
     promises = parse_declared_digests(headers, context, checksum_covers_body=True)
     request_body = RequestBody(

@@ -97,7 +97,7 @@ def _customer_headers(key: bytes, prefix: str = HEADER) -> dict[str, str]:
 
 
 def _customers_client(setting: Setting) -> Client:
-    settings = replace(setting.node.gateway.settings, allows_customer_keys_without_tls=True)
+    settings = replace(setting.node.gateway.settings, customer_keys_without_tls=True)
     return Client(make_app(replace(setting.node.gateway, settings=settings)), ALICE)
 
 

@@ -244,7 +244,7 @@ async def test_a_bucket_may_refuse_customers_keys() -> None:
     }
 
     setting = Setting()
-    settings = replace(setting.node.gateway.settings, allows_customer_keys_without_tls=True)
+    settings = replace(setting.node.gateway.settings, customer_keys_without_tls=True)
     gateway = replace(setting.node.gateway, settings=settings)
     setting.alice = Client(make_app(gateway), ALICE)
     await setting.alice.request("PUT", "/bucket")

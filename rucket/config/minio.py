@@ -20,6 +20,7 @@ from pydantic import SecretStr, ValidationError
 
 from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
+from rucket.config.compression import MINIO_ENCRYPTION_VARIABLES, minio_compression
 from rucket.config.declare import BucketDeclaration
 from rucket.config.earlier_drives import holds_earlier_store, other_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
@@ -203,6 +204,7 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
         *_addresses(command, variables, warnings),
         *_plain_settings(variables),
         *_stale_uploads(variables),
+        *minio_compression(variables.first),
         ("the MINIO_NOTIFY_WEBHOOK variables", _webhooks(variables)),
     ]
     if credentials is not None:
@@ -318,7 +320,9 @@ def _read_file(variable: str, path: Path) -> str:
 
 
 def _refuse_unsupported(variables: _Variables) -> None:
-    values = variables.values
+    values = {
+        n: text for n, text in variables.values.items() if n not in MINIO_ENCRYPTION_VARIABLES
+    }
     for pattern, subject, replacement in _UNSUPPORTED_VARIABLES:
         names = [
             n for n in sorted(values) if pattern.fullmatch(n) and values[n].lower() not in _OFF

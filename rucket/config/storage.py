@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
+from rucket.config.compression import CompressionSettings
 from rucket.config.encryption import EncryptionSettings
 from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import Section
@@ -268,6 +269,7 @@ class StorageSettings(Section):
     drain: DrainSettings = Field(default_factory=DrainSettings)
     scrub: ScrubSettings = Field(default_factory=ScrubSettings)
     encryption: EncryptionSettings = Field(default_factory=EncryptionSettings)
+    compression: CompressionSettings = Field(default_factory=CompressionSettings)
     garbage: GarbageSettings = Field(default_factory=GarbageSettings)
     archive: ArchiveSettings = Field(default_factory=ArchiveSettings)
     lifecycle: LifecycleSettings = Field(default_factory=LifecycleSettings)

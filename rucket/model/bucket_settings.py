@@ -9,8 +9,10 @@ from rucket.model import feature_versions as versions
 from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.compatibility import COMPATIBILITY
+from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
+from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.objects.imports import IMPORT
 
@@ -53,9 +55,11 @@ BUCKET_SETTINGS: Final = {
     documents.PLACEMENT: BucketSetting(_ALWAYS, AccessEffect.NONE),
     documents.WEBSITE: BucketSetting(_ALWAYS, AccessEffect.NONE),
     COMPATIBILITY: BucketSetting(versions.COMPATIBILITY_VERSION, AccessEffect.NONE),
+    COMPRESSION: BucketSetting(versions.COMPRESSION_VERSION, AccessEffect.NONE),
     IMPORT: BucketSetting(versions.IMPORTS_VERSION, AccessEffect.NONE),
     NOTIFICATION: BucketSetting(versions.NOTIFICATIONS_VERSION, AccessEffect.NONE),
     QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE),
+    RATE_LIMITS: BucketSetting(versions.TENANT_LIMITS_VERSION, AccessEffect.NONE),
     REPLICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
     "encryption": BucketSetting(_ALWAYS, AccessEffect.NONE),
 }

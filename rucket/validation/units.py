@@ -32,6 +32,7 @@ _SIZE_ADVICE: Final = "expected a number of bytes, or a size such as 64MiB"
 _DURATION_ADVICE: Final = "expected a number of {}, or a duration such as 30s, 12h or 7d"
 _UNITS: Final = (
     (re.compile(r"_bytes(_per_s)?(_min|_max)?$"), "bytes", Decimal(1)),
+    (re.compile(r"_requests_per_s$"), "", Decimal(1)),
     (re.compile(r"_ms$"), "milliseconds", _SECONDS["ms"]),
     (re.compile(r"_s$"), "seconds", _SECONDS["s"]),
     (re.compile(r"_days$"), "days", _SECONDS["d"]),

@@ -7,11 +7,14 @@ code calls these attributes *facts*. The row in USERS is derived from them
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from rucket.model.buckets.quotas import BucketQuota
+from rucket.model.buckets.rate_limits import RateLimits
 from rucket.model.entities import EntityWrite
+from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.state.iam.kinds import Tag, iam_kind
 from rucket.state.regions.entities import (
     EntityKind,
@@ -29,6 +32,8 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity, EntityKey
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
+
+T = TypeVar("T")
 
 POLICIES_SIZE_BYTES_MAX: Final = 20 * 1024
 """The limit on the total size of a user's inline policies. AWS allows 2,048 characters."""
@@ -89,6 +94,26 @@ USER_ATTACHMENT: Final = iam_kind(43, "user-attachment", (_USER, "policy_id"), b
 
 MEMBERSHIP: Final = iam_kind(44, "user-membership", (_USER, "group_id"), bool)
 
+
+def _limit_kind(number: int, name: str, value_type: type[T]) -> EntityKind[T]:
+    codec, version = Codec(value_type), TENANT_LIMITS_VERSION
+    return EntityKind(number, name, (_USER,), codec, latest_or_present, version, repeat_rule=always)
+
+
+USER_RATE_LIMITS: Final = _limit_kind(120, "user-rate-limits", RateLimits)
+ACCOUNT_RATE_LIMITS: Final = _limit_kind(121, "account-rate-limits", RateLimits)
+ACCOUNT_QUOTA: Final = _limit_kind(122, "account-quota", BucketQuota)
+
+LIMIT_KINDS: Final[tuple[EntityKind[Any], ...]] = (
+    USER_RATE_LIMITS,
+    ACCOUNT_RATE_LIMITS,
+    ACCOUNT_QUOTA,
+)
+"""The limits that an operator sets. An account's limits belong to the account's root user.
+
+A user from the configuration has no row in USERS, but can have these attributes.
+"""
+
 USER_KINDS: Final[dict[int, EntityKind[Any]]] = {
     kind.number: kind
     for kind in (
@@ -107,6 +132,7 @@ USER_KINDS: Final[dict[int, EntityKind[Any]]] = {
         USER_TAG,
         USER_ATTACHMENT,
         MEMBERSHIP,
+        *LIMIT_KINDS,
     )
 }
 

@@ -22,6 +22,7 @@ from rucket.state.iam.user_facts import (
     EMAIL,
     INACTIVE_KEY,
     INLINE_POLICY,
+    LIMIT_KINDS,
     POLICIES_SIZE_BYTES_MAX,
     ROOT_CREATED,
     USER_KINDS,
@@ -181,6 +182,8 @@ class UserView:
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
         """See `View.check`."""
+        if all(USER_KINDS[write.key.kind] in LIMIT_KINDS for write in writes):
+            return None  # The user may come from the configuration.
         user = find_user_by_id(snapshot, writes[0].key.owner)
         if user is None:
             return Rejected(NoSuchUser.code)

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
+from rucket.model.buckets.quotas import BucketQuota
+from rucket.model.buckets.rate_limits import RateLimits
 from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
 from rucket.model.messages.region_messages import Batch, SentEntity
@@ -117,6 +119,9 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (111, "former-name-holder"): True,
     (112, "known-subject"): True,
     (113, "kept-key"): 7,
+    (120, "user-rate-limits"): RateLimits(1, 2, 3, 4),
+    (121, "account-rate-limits"): RateLimits(write_bytes_per_s=7),
+    (122, "account-quota"): BucketQuota(7, 8),
     (999, "membership"): Membership("admin"),
 }
 """A value of each kind. The numbers are on disk, so an entry must never change."""
@@ -300,6 +305,7 @@ REWRITTEN = {
     *("user-disabled", "user-inactive-key", "group-disabled", "session-revocation"),
     *("service-key-disabled", "service-key-disabled-by", "user-inline-policy", "iam-inline-policy"),
     *("iam-record", "iam-deleted", "iam-name", "user-name"),
+    *("user-rate-limits", "account-rate-limits", "account-quota"),
 }
 """The kinds whose sample allows nothing, or whose writes must always pass a precondition."""
 

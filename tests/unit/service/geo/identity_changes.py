@@ -1,5 +1,7 @@
 """Random changes to users, access keys and every kind of entity, made through the services."""
 
+from rucket.model.buckets.quotas import BucketQuota
+from rucket.model.buckets.rate_limits import RateLimits
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.service.identity import iam as iam_users
 from rucket.service.identity import service_keys, user_administration
@@ -13,6 +15,7 @@ from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
 from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, SESSION_KEY, SessionKey
 from rucket.state.iam.kinds import GROUP_DISABLED
+from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.rows import find_user
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
 
@@ -126,4 +129,9 @@ async def _write_entity(site, chance):
     if is_recorded:
         writes.append(KNOWN_SUBJECT.write("digest", value=True))
         writes.append(KEPT_KEY.write("bucket", now_ms, "digest"))
+        if team := find_user(site.index, "team"):
+            limits = chance.choice([None, RateLimits(1), RateLimits(2)])
+            writes.append(USER_RATE_LIMITS.write(team.canonical_id, limits))
+            writes.append(ACCOUNT_RATE_LIMITS.write(team.canonical_id, limits))
+            writes.append(ACCOUNT_QUOTA.write(team.canonical_id, limits and BucketQuota(7)))
     await site.commit(PutEntities, tuple(writes), dependencies={} if is_recorded else None)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from rucket.model.buckets.compatibility import BucketCompatibility
+from rucket.model.buckets.compression import DefaultCompression
 from rucket.model.buckets.declared_items import DeclaredItems
 from rucket.model.objects.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
@@ -126,6 +127,7 @@ class ServiceSettings:
         endpoint: The URL that events report. It is `public_url`, or else the bound address.
         listeners_max: The number of clients per worker that may listen for events.
         record_requesters: Whether changes have an origin even without notification targets.
+        compression: The choice for buckets that have no compression document.
         idle_upload_s: The idle time after which a bucket may expire an upload, or 0 for never.
         customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
         local_reads: Whether clients may read from this node's possibly stale index.
@@ -176,6 +178,7 @@ class ServiceSettings:
     listeners_max: int = 128
     record_requesters: bool = False
     idle_upload_s: float = 86_400.0
+    compression: DefaultCompression = field(default=DefaultCompression(), kw_only=True)
     is_one_machine: bool = field(default=False, kw_only=True)
     node_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
     region_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)

@@ -664,6 +664,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         record_requesters=settings.notifications.record_requesters,
         notification_targets=tuple(each.target for each in settings.notifications.targets),
         api=settings.server.api_behavior,
+        compression=settings.storage.compression.default,
         idle_upload_s=settings.storage.lifecycle.idle_upload_s,
         customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
         local_reads=settings.cluster.local_reads,

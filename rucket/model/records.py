@@ -55,6 +55,10 @@ class Extent(Record, frozen=True):
     size_bytes: int
     offset: int = 0
 
+    def moved_to(self, blob_id: bytes) -> Extent:
+        """Returns the extent for a copy of the stored bytes that fills another blob."""
+        return msgspec.structs.replace(self, blob_id=blob_id, offset=0)
+
 
 class Content(Record, frozen=True):
     """The data of an object or part, either inline in the row or as an ordered list of extents."""

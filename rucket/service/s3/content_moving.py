@@ -143,7 +143,7 @@ async def copy_extent(
             report_unreadable(context, Content(extents=(extent,)))
         raise
     context.new_blobs.add(copy.blob_id, begun_hlc)
-    return Extent(copy.blob_id, extent.size_bytes)
+    return extent.moved_to(copy.blob_id)
 
 
 async def _abort_copy(

@@ -306,7 +306,7 @@ class _Transfer:
             is_first = is_first and piece.stored.end < piece.extent.size_bytes
             if self._finished is not None:
                 context.new_blobs.add(self._finished, begun_hlc)
-                self.copies[piece.extent] = Extent(self._finished, piece.extent.size_bytes)
+                self.copies[piece.extent] = piece.extent.moved_to(self._finished)
                 self._finished = None
         return bytes(hashes)
 

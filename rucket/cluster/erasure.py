@@ -10,13 +10,14 @@ parity pieces::
 Each piece starts with an 80-byte header that holds the fragment number and the stripe size. A node
 stores the concatenated pieces of one fragment as a blob. Any `data_count` fragments can reconstruct
 the rest. The code and the piece format are those of PyECLib (Reed-Solomon with a Cauchy matrix,
-using ISA-L), as in OpenStack Swift. Full stripes go to ISA-L directly (`rucket.cluster.isa_l`).
-PyECLib codes the last stripe of a blob, and all stripes if the direct calls are unavailable.
+using ISA-L), as in OpenStack Swift. Writes and the reads of full stripes call ISA-L directly
+(`rucket.cluster.isa_l`). PyECLib does the rest, and everything if the direct calls are unavailable.
 """
 
 from __future__ import annotations
 
 import struct
+import zlib
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -36,6 +37,15 @@ _BACKEND: Final = "isa_l_rs_cauchy"
 _COUNT_MIN: Final = 2
 _COUNT_MAX: Final = 16
 _TRIAL_PIECE_BYTES: Final = 251
+
+_METADATA: Final = struct.Struct("<4sI4sQ39s")
+"""The start of a header. Its numbers are the size of the piece's data and the size of the stripe.
+
+Source: liberasurecode, include/erasurecode/erasurecode.h, `fragment_header_t`.
+"""
+
+_HEADER: Final = struct.Struct(f"<{_METADATA.size}s8sI9s")
+"""A header. Its number is the CRC32 of the metadata."""
 
 
 class Profile(NamedTuple):
@@ -143,7 +153,8 @@ class Coder:
         self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
         self._parse_header = lru_cache(maxsize=128)(self._parse_new_header)
-        self._headers = lru_cache(maxsize=1)(self._encode_headers)
+        self._templates = [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(b"\0")]
+        self._headers = lru_cache(maxsize=8)(self._encode_headers)
 
     @cached_property
     def _direct(self) -> CauchyCode | None:
@@ -152,7 +163,10 @@ class Coder:
             return None
         code, count = CauchyCode(library, *self.profile), self.profile.data_count
         stripe = bytes(index * index % 257 % 256 for index in range(count * _TRIAL_PIECE_BYTES))
-        pieces = [memoryview(each)[HEADER_SIZE_BYTES:] for each in self._driver.encode(stripe)]
+        encoded = self._driver.encode(stripe)
+        if self._headers(len(stripe)) != [each[:HEADER_SIZE_BYTES] for each in encoded]:
+            return None
+        pieces = [memoryview(each)[HEADER_SIZE_BYTES:] for each in encoded]
         parity = [memoryview(bytearray(_TRIAL_PIECE_BYTES)) for _ in pieces[count:]]
         code.compute(dict(enumerate(pieces[:count])), dict(enumerate(parity, count)))
         return code if parity == pieces[count:] else None
@@ -163,7 +177,14 @@ class Coder:
         return self._headers(STRIPE_SIZE_BYTES)  # Simulators scale this size down.
 
     def _encode_headers(self, stripe_size_bytes: int) -> list[bytes]:
-        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(stripe_size_bytes))]
+        """Adapts PyECLib's headers to another size. `_direct` checks that the result is valid."""
+        body_bytes, headers = self.piece_size_bytes(stripe_size_bytes) - HEADER_SIZE_BYTES, []
+        for template in self._templates:
+            metadata, versions, _, padding = _HEADER.unpack(template)
+            number, _, backend_size, _, rest = _METADATA.unpack(metadata)
+            metadata = _METADATA.pack(number, body_bytes, backend_size, stripe_size_bytes, rest)
+            headers.append(_HEADER.pack(metadata, versions, zlib.crc32(metadata), padding))
+        return headers
 
     @property
     def stripe_size_bytes(self) -> int:
@@ -214,20 +235,34 @@ class Coder:
 
     def encode(self, stripe: Buffer) -> Sequence[Buffer]:
         """Returns the pieces of a stripe, ordered by fragment number. They are new buffers."""
-        if len(stripe) != STRIPE_SIZE_BYTES or self._direct is None:
-            encoded: list[bytes] = self._driver.encode(bytes(stripe))
-            return encoded
-        count, view = self.profile.data_count, memoryview(stripe)
-        pieces = [self._new_full_piece(number) for number in range(self.profile.fragment_count)]
-        bodies = [memoryview(piece)[HEADER_SIZE_BYTES:] for piece in pieces]
-        for body in bodies[:count]:
-            part, view = view[: len(body)], view[len(body) :]
-            body[: len(part)] = part
-            body[len(part) :] = bytes(len(body) - len(part))
+        encoded: list[bytes] = self._driver.encode(bytes(stripe))
+        return encoded
+
+    def encode_in_place(self, pieces: Sequence[memoryview], stripe_size_bytes: int) -> None:
+        """Completes all pieces of a stripe, whose bytes already follow the data pieces' headers.
+
+        Every other byte is overwritten, so the pieces may contain old data.
+
+        Raises:
+            ValueError: The number or the size of the pieces is wrong.
+        """
+        count, piece_bytes = self.profile.data_count, self.piece_size_bytes(stripe_size_bytes)
+        if list(map(len, pieces)) != [piece_bytes] * self.profile.fragment_count:
+            raise ValueError(f"the pieces do not match a stripe of {stripe_size_bytes} bytes")
+        bodies = [piece[HEADER_SIZE_BYTES:] for piece in pieces]
+        if self._direct is None:
+            stripe = b"".join(bodies[:count])[:stripe_size_bytes]
+            for piece, encoded in zip(pieces, self.encode(stripe), strict=True):
+                piece[:] = encoded
+            return
+        number, offset = divmod(stripe_size_bytes, len(bodies[0]))
+        for body in bodies[number:count]:  # The padding of a tiny stripe spans several pieces.
+            body[offset:], offset = bytes(len(body) - offset), 0
+        for piece, header in zip(pieces, self._headers(stripe_size_bytes), strict=True):
+            piece[:HEADER_SIZE_BYTES] = header
         self._direct.compute(
             dict(enumerate(bodies[:count])), dict(enumerate(bodies[count:], count))
         )
-        return pieces
 
     def _new_full_piece(self, number: int) -> bytearray:
         """Returns a piece of a full stripe. The caller must fill all bytes after the header."""

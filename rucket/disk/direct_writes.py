@@ -7,7 +7,10 @@ the device. Like buffered writes, direct writes are not durable until the file i
 ::
 
      |<- head ->|<------------- whole pages ------------->|<- tail ->|
-      page cache    direct, through a page-aligned buffer   page cache
+      page cache                   direct                   page cache
+
+Data that starts on a page, both in memory and in the file, is written from where it is. Other data
+is copied to a page-aligned buffer first.
 
 A single write never uses both paths for the same page. If the file system rejects O_DIRECT (EINVAL)
 or all buffers are in use, the whole write goes through the page cache. Source: open(2), O_DIRECT.
@@ -23,15 +26,12 @@ from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.encoding.raw_buffers import fill
+from rucket.model.encoding.raw_buffers import PAGE_SIZE_BYTES, fill
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.ports.disk import Buffer
-
-PAGE_SIZE_BYTES: Final = mmap.PAGESIZE
-"""The direct I/O alignment for offsets, sizes and addresses. Some ARM64 kernels use 64 KiB."""
 
 DIRECT_SIZE_BYTES_MIN: Final = 512 * 1024
 """The minimum size of a direct write.
@@ -112,17 +112,12 @@ def write_pages(descriptor: int, offset: int, queue: BufferQueue, buffer: memory
     Raises:
         OSError: the write failed.
     """
-    try:
-        # Use a second descriptor, because other threads do buffered writes to this file
-        # concurrently.
-        flags = os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC
-        direct_descriptor = os.open(f"/proc/self/fd/{descriptor}", flags)
-    except OSError:
-        return offset  # the buffered fallback will report any real error
+    if (direct_descriptor := open_direct(descriptor)) is None:
+        return offset
     try:
         while size_bytes := min(len(buffer), queue.size_bytes // PAGE_SIZE_BYTES * PAGE_SIZE_BYTES):
             fill(buffer, queue.take(size_bytes))
-            written = _try_direct_write(direct_descriptor, buffer[:size_bytes], offset)
+            written = try_direct_write(direct_descriptor, buffer[:size_bytes], offset)
             offset += written
             if written < size_bytes:
                 queue.put_back(bytes(buffer[written:size_bytes]))
@@ -132,7 +127,19 @@ def write_pages(descriptor: int, offset: int, queue: BufferQueue, buffer: memory
     return offset
 
 
-def _try_direct_write(direct_descriptor: int, data: memoryview, offset: int) -> int:
+def open_direct(descriptor: int) -> int | None:
+    """Opens a file again for direct writes, because other threads do buffered writes to it.
+
+    Returns None on failure. The buffered fallback will then report any real error.
+    """
+    try:
+        return os.open(f"/proc/self/fd/{descriptor}", os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC)
+    except OSError:
+        return None
+
+
+def try_direct_write(direct_descriptor: int, data: memoryview, offset: int) -> int:
+    """Returns the number of bytes written, which is 0 if the file system rejects direct I/O."""
     try:
         return os.pwrite(direct_descriptor, data, offset)
     except OSError as error:

@@ -14,10 +14,12 @@ from typing_extensions import override
 
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
-    PAGE_SIZE_BYTES,
     BufferQueue,
+    open_direct,
+    try_direct_write,
     write_pages,
 )
+from rucket.model.encoding.raw_buffers import PAGE_SIZE_BYTES, address_of
 from rucket.model.errors import DeviceError, FilePermissionError, StorageFullError
 from rucket.ports.disk import File
 
@@ -95,6 +97,7 @@ class OsFile(File):
         self, descriptor: int, path: str, page_buffers: PageBuffers, read_buffers: ReadBuffers
     ) -> None:
         self._descriptor = descriptor
+        self._direct_descriptors: list[int] = []  # A thread removes the one that it uses.
         self._path = path
         self._page_buffers = page_buffers
         self._read_buffers = read_buffers
@@ -109,6 +112,11 @@ class OsFile(File):
                 self._write(offset, buffers)
 
     def _write_large(self, offset: int, buffers: Sequence[Buffer]) -> None:
+        if len(buffers) == 1 and not offset % PAGE_SIZE_BYTES:
+            data = memoryview(buffers[0])
+            if not address_of(data) % PAGE_SIZE_BYTES:
+                self._write_aligned(offset, data)
+                return
         with self._page_buffers.acquire() as buffer:
             if buffer is None:
                 self._write(offset, buffers)
@@ -117,6 +125,22 @@ class OsFile(File):
             offset = self._write(offset, queue.take(-offset % PAGE_SIZE_BYTES))
             offset = write_pages(self._descriptor, offset, queue, buffer)
             self._write(offset, queue.take(queue.size_bytes))
+
+    def _write_aligned(self, offset: int, data: memoryview) -> None:
+        """Writes without a copy, and keeps the direct descriptor for the next write."""
+        try:
+            descriptor: int | None = self._direct_descriptors.pop()
+        except IndexError:
+            descriptor = open_direct(self._descriptor)
+        written = 0
+        if descriptor is not None:
+            try:
+                pages = data[: len(data) - len(data) % PAGE_SIZE_BYTES]
+                written = try_direct_write(descriptor, pages, offset)
+            finally:
+                self._direct_descriptors.append(descriptor)
+        if written < len(data):
+            self._write(offset + written, [data[written:]])
 
     def _write(self, offset: int, buffers: Sequence[Buffer]) -> int:
         for first in range(0, len(buffers), _BUFFERS_PER_CALL_MAX):
@@ -287,5 +311,9 @@ class OsFile(File):
     @override
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
-        if descriptor >= 0:
-            os.close(descriptor)  # the descriptor is released even if close fails
+        try:
+            while self._direct_descriptors:
+                os.close(self._direct_descriptors.pop())
+        finally:
+            if descriptor >= 0:
+                os.close(descriptor)  # the descriptor is released even if close fails

@@ -1,8 +1,8 @@
 """Writes erasure-coded blobs (`rucket.cluster.erasure`).
 
-A write encodes one stripe at a time, and streams the pieces to each holder, possibly including this
-node. The write is acknowledged when the number of durable fragments exceeds the number needed for a
-read. Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
+A write streams runs (`rucket.cluster.fragment_runs`) to each holder, possibly including this node.
+The write is acknowledged when the number of durable fragments exceeds the number needed for a read.
+Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
 
 `SlotWriters` does the same for a blob of which a node may store several fragments.
 """
@@ -17,8 +17,9 @@ from typing_extensions import override
 
 from rucket import removal
 from rucket.cluster.blobs.write_quorum import SlotQuorum, WriteQuorum
+from rucket.cluster.fragment_runs import RunEncoder
 from rucket.cluster.slots import file_in, node_of
-from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
+from rucket.model.errors import DeviceError, OperatingError, StorageFullError, WriteQuorumError
 from rucket.ports.blobs import BlobWriter
 
 if TYPE_CHECKING:
@@ -31,15 +32,6 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.replicas import BlobPeer, ReplicaStore, ReplicaUpload
     from rucket.ports.threads import Threads
-
-RUN_SIZE_BYTES: Final = 1024 * 1024
-"""Each fragment is sent in runs of this size, regardless of where its pieces end.
-
-A run consists of whole pages, so the holder stores it with a single direct write.
-"""
-
-RUN_SHARE: Final = 1 / 2
-"""If more than this share of the memory budget is in use, each piece is sent separately."""
 
 _DEVICE_FAILURES: Final = (DeviceError, StorageFullError)
 
@@ -67,12 +59,7 @@ class FragmentWriters(BlobWriter):
         self._coder = coder
         self._local = local
         self._threads = threads
-        self._budget = budget
-        self._reserved_bytes = 0
-        self._buffer = bytearray()  # The start of the next stripe.
-        self._unsent: list[list[Buffer]] = [[] for _ in range(coder.profile.fragment_count)]
-        self._unsent_bytes = 0  # For each fragment.
-        self._remaining_bytes = size_bytes
+        self._encoder = RunEncoder(coder, size_bytes, budget)
         self._local_writers: dict[int, BlobWriter] = {}
         self._uploads: dict[int, ReplicaUpload] = {}
         self._needed_count = 0
@@ -118,24 +105,14 @@ class FragmentWriters(BlobWriter):
 
     @override
     def write(self, data: Buffer) -> None:
-        view, stripe_size_bytes = memoryview(data), self._coder.stripe_size_bytes
-        while len(view) >= (missing_bytes := stripe_size_bytes - len(self._buffer)):
-            if self._buffer:
-                self._buffer += view[:missing_bytes]
-            self._write_stripe(self._buffer or view[:missing_bytes])
-            self._buffer, view = bytearray(), view[missing_bytes:]
-        self._buffer += view
+        self._encoder.write(data, self._send)
 
-    def _write_stripe(self, stripe: Buffer) -> None:
-        pieces = self._coder.encode(stripe)
-        for unsent, piece in zip(self._unsent, pieces, strict=True):
-            unsent.append(piece)
-        self._unsent_bytes += len(pieces[0])
-        self._remaining_bytes -= len(stripe)
-        if self._remaining_bytes <= 0 or not self._may_collect():
-            self._send(self._unsent_bytes)
-        elif self._unsent_bytes >= RUN_SIZE_BYTES:
-            self._send(RUN_SIZE_BYTES)
+    def _send(self, runs: Sequence[memoryview]) -> None:
+        """Sends the next run of every fragment."""
+        for number, upload in self._uploads.items():
+            upload.write_parts([runs[number]])
+        for number in list(self._local_writers):
+            self._write_local(number, runs[number])
         if self._quorum.is_impossible:
             raise self._quorum_error()
 
@@ -145,38 +122,7 @@ class FragmentWriters(BlobWriter):
         count = self._coder.profile.fragment_count
         return WriteQuorumError(self._needed_count, count, lacks_space=lacks_space)
 
-    def _may_collect(self) -> bool:
-        """Reserves memory for the runs that are being collected and the runs in transit."""
-        if self._budget is None or self._reserved_bytes:
-            return True
-        run_bytes = min(2 * RUN_SIZE_BYTES, self._coder.fragment_size_bytes(self._size_bytes))
-        if self._budget.reserve(run_bytes * len(self._unsent), RUN_SHARE):
-            self._reserved_bytes = run_bytes * len(self._unsent)
-        return self._reserved_bytes > 0
-
-    def _release_memory(self) -> None:
-        if self._budget is not None and self._reserved_bytes:
-            self._budget.release(self._reserved_bytes)
-            self._reserved_bytes = 0
-
-    def _send(self, size_bytes: int) -> None:
-        """Sends the next bytes of every fragment. They must end within the newest piece."""
-        self._unsent_bytes -= size_bytes
-        local_runs = {}
-        for number, pieces in enumerate(self._unsent):
-            self._unsent[number] = []
-            if rest_bytes := self._unsent_bytes:
-                newest = memoryview(pieces.pop())
-                pieces.append(newest[:-rest_bytes])
-                self._unsent[number].append(newest[-rest_bytes:])
-            if number in self._uploads:
-                self._uploads[number].write_parts(pieces)
-            elif number in self._local_writers:
-                local_runs[number] = pieces
-        for number, pieces in local_runs.items():
-            self._write_local(number, b"".join(pieces))
-
-    def _write_local(self, number: int, run: bytes) -> None:
+    def _write_local(self, number: int, run: memoryview) -> None:
         self._local_writers[number].write(run)
 
     def _finish_local(self) -> None:
@@ -185,11 +131,11 @@ class FragmentWriters(BlobWriter):
 
     @override
     def finish(self) -> BlobId:
-        if self._buffer:
-            self._write_stripe(self._buffer)
-            self._buffer.clear()
-        if self._unsent_bytes:
-            self._send(self._unsent_bytes)
+        if remaining_bytes := self._encoder.remaining_bytes:
+            raise OperatingError(
+                f"blob {self._id.hex()} was announced with {self._size_bytes} bytes, but "
+                f"{self._size_bytes - remaining_bytes} bytes were written"
+            )
         for upload in self._uploads.values():
             upload.finish()
         self._finish_local()
@@ -198,14 +144,14 @@ class FragmentWriters(BlobWriter):
             removal.remove_unpublished(self._local, [self._id])
             raise self._quorum_error()
         self._is_finished = True
-        self._release_memory()
+        self._encoder.close()
         return self._id
 
     @override
     def abort(self) -> None:
         if self._is_finished:
             return
-        self._release_memory()
+        self._encoder.close()
         for upload in self._uploads.values():
             upload.abort()
         self._quorum.abort()
@@ -259,7 +205,7 @@ class SlotWriters(FragmentWriters):
         return self
 
     @override
-    def _write_local(self, number: int, run: bytes) -> None:
+    def _write_local(self, number: int, run: memoryview) -> None:
         try:
             super()._write_local(number, run)
         except _DEVICE_FAILURES:

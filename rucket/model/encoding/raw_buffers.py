@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import ctypes
+import mmap
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+PAGE_SIZE_BYTES: Final = mmap.PAGESIZE
+"""The direct I/O alignment for offsets, sizes and addresses. Some ARM64 kernels use 64 KiB."""
 
 _UNLOCKED_COPY_BYTES_MIN: Final = 256 * 1024
 
@@ -51,6 +55,13 @@ def uninitialized(size_bytes: int) -> bytearray:
         return bytearray(size_bytes)
     buffer: bytearray = _new_bytearray(None, size_bytes)
     return buffer
+
+
+def page_aligned(size_bytes: int, offset: int = 0) -> memoryview:
+    """Like `uninitialized`, but the byte at `offset` starts a page, as direct I/O requires."""
+    view = memoryview(uninitialized(size_bytes + PAGE_SIZE_BYTES))
+    start = -(address_of(view) + offset) % PAGE_SIZE_BYTES
+    return view[start : start + size_bytes]
 
 
 def fill(target: memoryview, parts: Iterable[bytes | bytearray | memoryview]) -> None:

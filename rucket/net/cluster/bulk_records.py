@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF, HKDFExpand
 
-from rucket.model.encoding.raw_buffers import uninitialized
+from rucket.model.encoding.raw_buffers import page_aligned, uninitialized
 from rucket.model.messages.bulk_handshake import BULK_PROTOCOL, SECRET_SIZE_BYTES
 from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
 
@@ -46,6 +46,9 @@ _FIELD_COST_BYTES: Final = 16 * 1024
 _KEY_SIZE_BYTES: Final = 32
 _NONCE_SIZE_BYTES: Final = 12
 _STAGING_BYTES: Final = 16 * 1024
+
+_ALIGNED_BODY_BYTES_MIN: Final = 256 * 1024
+"""A body of this size starts on a page, so that a disk can write it without another copy."""
 
 
 def create_record_layer(
@@ -202,7 +205,11 @@ class RecordReader:
         header = self._keys.cipher.decrypt(nonce, staged[SIZES.size : end], self._sizes)
         if self._is_encrypted and body_bytes:
             body_bytes += TAG_SIZE_BYTES
-        self._message = message = memoryview(uninitialized(header_bytes + body_bytes))
+        if body_bytes >= _ALIGNED_BODY_BYTES_MIN:
+            message = page_aligned(header_bytes + body_bytes, header_bytes)
+        else:
+            message = memoryview(uninitialized(header_bytes + body_bytes))
+        self._message = message
         arrived = staged[end : end + body_bytes]
         message[:header_bytes] = header
         message[header_bytes : header_bytes + len(arrived)] = arrived

@@ -22,7 +22,7 @@ from rucket.service.blob_span import BlobSpan
 from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import TransferMemory
 from rucket.wire.internode import link_server
-from tests.simulation.transfers.limits import STRIPE_BYTES, TRANSFER_LIMITS
+from tests.simulation.transfers.limits import PAGE_BYTES, STRIPE_BYTES, TRANSFER_LIMITS
 from tests.simulation.transfers.one_machine import OneMachine
 from tests.simulation.transfers.world import FAULTS, TransferWorld, limit_cpu
 
@@ -280,14 +280,16 @@ def test_encrypted_chunks_reach_the_cipher_whole(world):
     assert {offset % 700 for offset in offsets} == {0}
 
 
-def test_fragments_are_written_in_equal_runs_and_keep_their_format(world):
+def test_fragments_are_written_in_runs_of_whole_pages_and_keep_their_format(world):
     whole, data = store(world)
     starts = range(0, len(data), STRIPE_BYTES)
     stripes = [world.coder.encode(data[start : start + STRIPE_BYTES]) for start in starts]
 
     stored = {node.blobs[whole.blob_id] for node in world.nodes.values()}
     assert stored == set(map(b"".join, zip(*stripes, strict=True)))
-    assert {sum(map(len, parts)) for parts in world.members.peers[0].chunks[:-1]} == {STRIPE_BYTES}
+    sizes = [len(run) for (run,) in world.members.peers[0].chunks[:-1]]
+    assert {size % PAGE_BYTES for size in sizes} == {0}
+    assert min(sizes) >= STRIPE_BYTES
 
 
 def test_stalled_readers_leave_memory_for_uploads_and_do_not_block_other_reads(world):

@@ -1,12 +1,14 @@
 """The direct calls to ISA-L give the same bytes as PyECLib, which remains the fallback."""
 
 import random
+from types import SimpleNamespace
 
 import pytest
 from pyeclib.ec_iface import ECDriver
 
 from rucket.cluster import erasure, isa_l
 from rucket.cluster.erasure import STRIPE_SIZE_BYTES, Coder, Profile
+from rucket.cluster.fragment_runs import RunEncoder
 from rucket.model.errors import CorruptionError
 
 STRIPE = random.Random(1).randbytes(STRIPE_SIZE_BYTES)
@@ -15,6 +17,12 @@ STRIPE = random.Random(1).randbytes(STRIPE_SIZE_BYTES)
 def reference_pieces(profile):
     driver = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type="isa_l_rs_cauchy")
     return driver.encode(STRIPE)
+
+
+def encode(coder, stripe):
+    pieces = []
+    RunEncoder(coder, len(stripe), None).write(stripe, pieces.extend)
+    return pieces
 
 
 class HeadersOnly:
@@ -28,10 +36,10 @@ class HeadersOnly:
 def test_full_stripes_are_encoded_and_rebuilt_to_the_same_bytes_without_pyeclib(counts):
     profile, rng = Profile(*counts), random.Random(2)
     coder, expected = Coder(profile), reference_pieces(profile)
-    coder.encode(bytes(STRIPE_SIZE_BYTES))
+    encode(coder, b"the first stripe runs the trial")
     coder._driver = HeadersOnly(coder._driver)
 
-    assert coder.encode(STRIPE) == expected
+    assert encode(coder, STRIPE) == expected
     for number in range(profile.fragment_count):
         others = rng.sample(expected[:number] + expected[number + 1 :], profile.data_count)
         assert coder.rebuild(others, number) == expected[number]
@@ -42,21 +50,23 @@ def test_full_stripes_are_encoded_and_rebuilt_to_the_same_bytes_without_pyeclib(
 def test_the_pieces_do_not_change_when_the_caller_reuses_its_buffer():
     buffer, profile = bytearray(STRIPE), Profile(4, 2)
 
-    pieces = Coder(profile).encode(memoryview(buffer))
+    pieces = encode(Coder(profile), memoryview(buffer))
     buffer[:] = bytes(len(buffer))
 
     assert pieces == reference_pieces(profile)
 
 
-@pytest.mark.parametrize("fault", ["missing", "wrong"])
+@pytest.mark.parametrize("fault", ["missing", "wrong", "other headers"])
 def test_pyeclib_takes_over_if_the_library_is_missing_or_disagrees(monkeypatch, fault):
     if fault == "missing":
         monkeypatch.setattr(erasure, "load_library", lambda: None)
+    elif fault == "other headers":
+        monkeypatch.setattr(erasure, "zlib", SimpleNamespace(crc32=lambda _: 0))
     else:
         monkeypatch.setattr(isa_l.CauchyCode, "compute", lambda *_: None)
     coder, expected = Coder(Profile(4, 2)), reference_pieces(Profile(4, 2))
 
-    assert coder.encode(STRIPE) == expected
+    assert encode(coder, STRIPE) == expected
     assert coder.rebuild(expected[2:], 0) == expected[0]
 
 

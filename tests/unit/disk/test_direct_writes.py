@@ -1,6 +1,7 @@
 """Large writes past the page cache: the file holds the same as if they had gone through it."""
 
 import ctypes
+import errno
 import mmap
 import os
 import runpy
@@ -12,16 +13,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.disk import direct_writes
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
-    PAGE_SIZE_BYTES,
     BufferQueue,
     PageBuffers,
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.disk.read_buffers import ReadBuffers
+from rucket.model.encoding import raw_buffers
+from rucket.model.encoding.raw_buffers import PAGE_SIZE_BYTES
+from rucket.model.errors import DeviceError, StorageFullError
 
 SMALL_DIRECTORY = Path("/dev/shm")
 """A tmpfs."""
@@ -126,6 +128,70 @@ def test_a_large_write_leaves_nothing_in_the_page_cache_but_its_ends(
     assert file.read_at(0, len(data)) == data
 
 
+def _aligned_data(size_bytes: int) -> memoryview:
+    data = raw_buffers.page_aligned(size_bytes)
+    data[:] = os.urandom(size_bytes)
+    return data
+
+
+def _descriptors_of(path: Path) -> list[Path]:
+    return [each for each in Path("/proc/self/fd").iterdir() if each.resolve() == path.resolve()]
+
+
+def test_aligned_data_bypasses_the_page_cache_without_a_buffer(tmp_path: Path) -> None:
+    path, data = tmp_path / "file", _aligned_data(2 * DIRECT_SIZE_BYTES_MIN + 10)
+    file = OsFile(os.open(path, os.O_RDWR | os.O_CREAT), "file", PageBuffers(0), ReadBuffers())
+
+    file.write_at(0, [data[:DIRECT_SIZE_BYTES_MIN]])
+    file.write_at(DIRECT_SIZE_BYTES_MIN, [data[DIRECT_SIZE_BYTES_MIN:]])
+
+    if _takes_direct_writes(tmp_path):
+        assert not any(_cached_pages(path)[:-1])
+        assert len(_descriptors_of(path)) == 2
+    file.close()
+    assert not _descriptors_of(path)
+    assert path.read_bytes() == data
+
+
+@pytest.mark.parametrize("fault", ["open", "write", "short write"])
+def test_aligned_data_is_written_if_direct_io_is_rejected(file: OsFile, monkeypatch, fault) -> None:
+    data, pwrite = _aligned_data(DIRECT_SIZE_BYTES_MIN + 10), os.pwrite
+
+    def reject(*_):
+        raise OSError(errno.EINVAL, "invalid argument")
+
+    def write_one_page(descriptor, data, offset):
+        return pwrite(descriptor, data[:PAGE_SIZE_BYTES], offset)
+
+    with monkeypatch.context() as patch:
+        replacement = write_one_page if fault == "short write" else reject
+        patch.setattr(os, "open" if fault == "open" else "pwrite", replacement)
+        file.write_at(PAGE_SIZE_BYTES, [data])
+
+    assert file.read_at(PAGE_SIZE_BYTES, len(data) + 1) == data
+    file.close()
+
+
+@pytest.mark.parametrize(
+    ("number", "error"), [(errno.EIO, DeviceError), (errno.ENOSPC, StorageFullError)]
+)
+def test_a_failed_aligned_write_is_reported_and_leaks_no_descriptor(
+    file: OsFile, tmp_path: Path, monkeypatch, number, error
+) -> None:
+    def fail(*_):
+        raise OSError(number, os.strerror(number))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", fail)
+        if not _takes_direct_writes(tmp_path):
+            patch.setattr(os, "pwritev", fail)
+        with pytest.raises(error):
+            file.write_at(0, [_aligned_data(DIRECT_SIZE_BYTES_MIN)])
+
+    file.close()
+    assert not _descriptors_of(tmp_path / "file")
+
+
 def test_a_small_write_stays_in_the_page_cache(file: OsFile) -> None:
     """It is cheaper there, and read again sooner."""
     data = os.urandom(DIRECT_SIZE_BYTES_MIN - 1)
@@ -173,4 +239,4 @@ def test_pieces_come_in_order_and_whole(data: bytes, cuts: list[float], takes: l
 def test_the_alignment_is_the_page_size_of_the_kernel(monkeypatch):
     monkeypatch.setattr(mmap, "PAGESIZE", 65_536)
 
-    assert runpy.run_path(direct_writes.__file__)["PAGE_SIZE_BYTES"] == 65_536
+    assert runpy.run_path(raw_buffers.__file__)["PAGE_SIZE_BYTES"] == 65_536

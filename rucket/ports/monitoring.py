@@ -159,6 +159,29 @@ class Problem(msgspec.Struct, frozen=True):
     runbook: Runbook
 
 
+REACHED_LIMITS_MAX: Final = 100
+REACHED_LIMITS_SPAN_S: Final = 15 * 60
+"""A rate limit is reported for this long after it was last reached."""
+
+
+class ReachedLimit(msgspec.Struct, frozen=True):
+    """A rate limit that has recently refused a request or delayed a transfer.
+
+    Attributes:
+        scope: ``bucket``, ``user`` or ``account``.
+        name: the name of the bucket, the user or the account's root user.
+        limit: the name of the field in `rucket.model.buckets.rate_limits.RateLimits`.
+        refused_requests, delay_s: the totals since the server started.
+    """
+
+    scope: str
+    name: str
+    limit: str
+    last_reached_ms: int = 0
+    refused_requests: int = 0
+    delay_s: float = 0.0
+
+
 class NodeStatus(msgspec.Struct, frozen=True):
     """A node's self-reported status.
 
@@ -195,6 +218,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     encrypts_bulk_data: bool = True
     secret_ids: tuple[str, ...] = ()
     needs_other_secrets: bool = False
+    reached_limits: tuple[ReachedLimit, ...] = ()
 
 
 class Monitoring(Protocol):

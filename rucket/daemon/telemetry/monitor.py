@@ -200,6 +200,7 @@ class Monitor:
             disks=self._find_disks(devices),
             encrypts_bulk_data=self._encrypts_bulk_data,
             secret_ids=self._secret_ids,
+            reached_limits=readings.reached_limits(now_ms),
             problems=self._watch.evaluate(readings, now_ms, self._database_error),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),

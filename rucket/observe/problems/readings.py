@@ -6,9 +6,18 @@ import math
 from bisect import bisect_left
 from collections import defaultdict
 from itertools import pairwise
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.ports.monitoring import LATENCY_BOUNDS_S, Traffic, Usage
+from rucket.observe.metrics.rate_limit_metrics import DELAY, LAST_REACHED, REFUSED
+from rucket.ports.monitoring import (
+    LATENCY_BOUNDS_S,
+    REACHED_LIMITS_MAX,
+    REACHED_LIMITS_SPAN_S,
+    ReachedLimit,
+    Traffic,
+    Usage,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -58,6 +67,27 @@ class Readings:
             used_bytes + self.total("rucket_storage_device_free_bytes"),
             max(0, self.total("rucket_storage_bytes_total") + noncurrent_bytes),
             max(0, self.total("rucket_objects_total")),
+        )
+
+    def reached_limits(self, now_ms: int) -> tuple[ReachedLimit, ...]:
+        """Returns the rate limits that were reached recently, starting with the most recent."""
+        key_of = itemgetter("scope", "name", "limit")
+        refused, delay_s, reached_s = (
+            {key_of(labels): value for labels, value in self.series(name)}
+            for name in (REFUSED, DELAY, LAST_REACHED)
+        )
+        newest = sorted(reached_s.items(), key=itemgetter(1), reverse=True)[:REACHED_LIMITS_MAX]
+        return tuple(
+            ReachedLimit(
+                scope=key[0],
+                name=key[1],
+                limit=key[2],
+                last_reached_ms=round(time_s * 1000),
+                refused_requests=round(refused.get(key, 0)),
+                delay_s=delay_s.get(key, 0.0),
+            )
+            for key, time_s in newest
+            if now_ms / 1000 - time_s < REACHED_LIMITS_SPAN_S
         )
 
     def traffic(self) -> Traffic:

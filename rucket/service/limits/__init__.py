@@ -1,0 +1,1 @@
+"""Enforces the rate limits of buckets, users and accounts."""

@@ -1,0 +1,199 @@
+"""Applies the rate limits to one request.
+
+::
+
+    authenticated ─ admit ─┬─ charge the user and the account ─ authorized ─ charge the bucket ─ pace
+                           └─ SlowDown
+
+Only `admit` refuses a request. It tests all limits before it charges any, so a refused request uses
+no allowance. The bucket is charged only after authorization, so a stranger cannot use its
+allowance. Requests that are between these two steps can exceed the bucket's limit. The bucket then
+has a debt, which later requests repay.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import SlowDown
+from rucket.policy.requester import ANONYMOUS
+from rucket.service.limits.applicable_limits import (
+    BUCKET,
+    READ_BYTES,
+    READ_REQUESTS,
+    WRITE_BYTES,
+    WRITE_REQUESTS,
+)
+from rucket.service.limits.rate_limiter import BURST_S
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.policy.requester import Requester
+    from rucket.service.limits.applicable_limits import Limit
+    from rucket.service.limits.rate_limiter import RateLimiter
+
+BACKLOG_S_MAX: Final = 10.0
+"""A new transfer is refused if it would wait longer. Clients time out after about a minute."""
+
+PACED_MAX: Final = 64
+"""A new transfer is refused while its limit is delaying this many transfers in the same process."""
+
+_RECHECK_S: Final = 1.0
+_PIECES_PER_S: Final = 16
+
+
+class RequestMeter:
+    """The charges of one request, even if the request is attempted twice. `close` must follow.
+
+    Args:
+        release_slot: Frees the request's admission slot, because the request has to wait.
+
+    Attributes:
+        is_refused: Whether a limit has refused the request.
+        waited_s: The time for which the limits have delayed the request.
+    """
+
+    def __init__(
+        self,
+        limiter: RateLimiter,
+        method: str,
+        bucket_name: str | None,
+        release_slot: Callable[[], None],
+    ) -> None:
+        self._limiter = limiter
+        self._clock = limiter.context.clock
+        self._bucket_name = bucket_name
+        self._release_slot = release_slot
+        is_read = method in {"GET", "HEAD"}
+        self._request_kind = READ_REQUESTS if is_read else WRITE_REQUESTS
+        self._bytes_kind = {"GET": READ_BYTES, "PUT": WRITE_BYTES, "POST": WRITE_BYTES}.get(method)
+        self._requester = ANONYMOUS
+        self._limits: tuple[Limit, ...] = ()
+        self._is_user_charged = self._is_authorized = self._is_slotless = False
+        self._unpaced_bytes = 0
+        self._delaying_keys: set[int] = set()
+        self.is_refused = False
+        self.waited_s = 0.0
+
+    def admit(self, requester: Requester, source_bucket: str | None = None) -> None:
+        """Charges the request to its user and account, unless that has already happened.
+
+        Args:
+            source_bucket: The bucket from which the request copies data.
+
+        Raises:
+            SlowDown: The request exceeds a limit.
+        """
+        limiter, now_s = self._limiter, self._clock.monotonic_s()
+        self._requester, self._limits = requester, limiter.limits_of(self._bucket_name, requester)
+        if self._is_user_charged or self._is_authorized:
+            return
+        counted = [each for each in self._limits if each.kind == self._request_kind]
+        paced = [each for each in self._limits if each.kind == self._bytes_kind]
+        if source_bucket is not None:
+            paced += self._limits_for(READ_BYTES, source_bucket)
+        for limit in counted:
+            if not limiter.has_tokens(limit, 1, now_s):
+                raise self._refusal(limit)
+        for limit in paced:
+            backlog_s = limiter.buckets.debt_s(limit.key, now_s) - BURST_S
+            if backlog_s > BACKLOG_S_MAX or limiter.paced_counts[limit.key] >= PACED_MAX:
+                raise self._refusal(limit)
+        self._is_user_charged = not requester.is_anonymous  # A form names its signer later.
+        for limit in counted:
+            if limit.scope != BUCKET:
+                limiter.take(limit, 1, now_s)
+
+    def authorized(self, bucket_name: str | None) -> None:
+        """Charges the request to its bucket, once it is allowed there. Any thread may call this."""
+        if self._is_authorized or bucket_name != self._bucket_name:
+            return
+        self._is_authorized = True
+        for limit in self._limits:
+            if limit.scope == BUCKET and limit.kind == self._request_kind:
+                self._limiter.take(limit, 1, self._clock.monotonic_s())
+
+    @property
+    def piece_size_bytes(self) -> int | None:
+        """The amount of data to transfer between waits, or None if no limit covers the data."""
+        rates = [each.rate for each in self._limits if each.kind == self._bytes_kind]
+        return max(min(rates) // _PIECES_PER_S, 1) if rates else None
+
+    async def pace_upload(self, size_bytes: int) -> None:
+        """Waits until received data is within the limits.
+
+        Data that precedes the authorization, such as the start of a form, is charged afterwards.
+        """
+        self._unpaced_bytes += size_bytes
+        if self._is_authorized:
+            size_bytes, self._unpaced_bytes = self._unpaced_bytes, 0
+            await self._pace(size_bytes, lambda: self._limits_for(WRITE_BYTES, self._bucket_name))
+
+    async def pace_download(self, size_bytes: int) -> None:
+        """Waits until data may be sent."""
+        bucket_name = self._bucket_name if self._is_authorized else None
+        self._limits = self._limiter.limits_of(self._bucket_name, self._requester)
+        await self._pace(size_bytes, lambda: self._limits_for(READ_BYTES, bucket_name))
+
+    async def pace_copy(self, source_bucket: str, size_bytes: int, *, is_written: bool) -> None:
+        """Waits until data that an authorized copy has read is within the limits."""
+
+        def find_limits() -> list[Limit]:
+            writes = self._limits_for(WRITE_BYTES, self._bucket_name) if is_written else []
+            return self._limits_for(READ_BYTES, source_bucket) + writes
+
+        await self._pace(size_bytes, find_limits)
+
+    def close(self) -> None:
+        """Ends the request."""
+        limiter = self._limiter
+        if self._unpaced_bytes:
+            for limit in self._limits:
+                if limit.kind == WRITE_BYTES and (self._is_authorized or limit.scope != BUCKET):
+                    limiter.take(limit, self._unpaced_bytes, self._clock.monotonic_s())
+        limiter.slotless_count -= self._is_slotless
+        for key in self._delaying_keys:
+            limiter.paced_counts[key] -= 1
+            if not limiter.paced_counts[key]:
+                del limiter.paced_counts[key]
+
+    def _limits_for(self, kind: str, bucket_name: str | None) -> list[Limit]:
+        limits = self._limiter.limits_of(bucket_name, self._requester)
+        return [each for each in limits if each.kind == kind]
+
+    async def _pace(self, size_bytes: int, find_limits: Callable[[], list[Limit]]) -> None:
+        limiter, now_s = self._limiter, self._clock.monotonic_s()
+        waits = [(limiter.take(each, size_bytes, now_s), each) for each in find_limits()]
+        remaining_s, limit = max(waits, default=(0.0, None))
+        if limit is None or remaining_s <= 0 or not size_bytes:
+            return
+        self._begin_waiting(limit)
+        while remaining_s > 0 and limit in find_limits():
+            step_s = min(remaining_s, _RECHECK_S)
+            if limiter.observer is not None:
+                limiter.observer.delayed(limit.scope, limit.name, limit.kind, step_s)
+            await limiter.context.tasks.sleep(step_s)
+            remaining_s -= step_s
+            self.waited_s += step_s
+
+    def _begin_waiting(self, limit: Limit) -> None:
+        limiter = self._limiter
+        if limit.key not in self._delaying_keys:
+            self._delaying_keys.add(limit.key)
+            limiter.paced_counts[limit.key] += 1
+        # Transfers without a slot still hold buffers, so their number is limited too.
+        slotless_max = limiter.context.settings.requests_in_flight_max
+        if not self._is_slotless and limiter.slotless_count < slotless_max:
+            self._is_slotless = True
+            limiter.slotless_count += 1
+            self._release_slot()
+
+    def _refusal(self, limit: Limit) -> SlowDown:
+        self.is_refused = True
+        if self._limiter.observer is not None:
+            self._limiter.observer.refused(limit.scope, limit.name, limit.kind)
+        return SlowDown(
+            f"Please reduce your request rate. The {limit.scope} has reached its limit "
+            f"{limit.kind}."
+        )

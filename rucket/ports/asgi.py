@@ -104,9 +104,10 @@ class Fallback(StrEnum):
 
 
 class WaitingRead(Protocol):
-    """A request that the `ImmediateResponder` can serve only after a read barrier or a disk read.
+    """A request that the `ImmediateResponder` can serve only after a wait.
 
-    After either wait, the request needs no further barrier.
+    The request waits for a read barrier, a batch or a disk read, and may wait more than once.
+    After any wait, the request needs no further barrier.
     The server may pass the request to the application at any time instead.
 
     Attributes:

@@ -352,6 +352,13 @@ class RecordingReader(IndexReader, Protocol):
         """Starts a new recording. Do not yield to the event loop before calling `read_set`."""
         ...
 
+    def preload(self, table: Table, keys: Sequence[bytes]) -> None:
+        """Loads rows that are about to be read, in one transaction. No result depends on this call.
+
+        Cached rows and rows on cold pages are skipped. The next call discards the unread rows.
+        """
+        ...
+
     def read_set(self) -> ReadSet:
         """Returns the rows that were read since `begin`, including rows that do not exist."""
         ...

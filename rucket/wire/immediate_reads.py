@@ -9,6 +9,10 @@
 Only a cluster node without a lease needs the barrier (`rucket.wire.s3.shared_barriers`). If the
 operation needs an index page from disk, a thread loads the row, and the operation runs once more.
 
+On a busy gateway, uncached reads join a batch (`rucket.wire.s3.read_batches`) after their barrier.
+The batch runs each step for all of its reads before the next step, which keeps the step's code in
+the CPU cache. Every read still ends in `ImmediateReads._serve`, which sends and reports it.
+
 This module decides nothing about permissions. It calls the application's authentication for every
 request, and the application's operation for every response that it has not cached. It sends only
 successful responses. In any other case it declines, and the application starts from the beginning.
@@ -22,6 +26,7 @@ from __future__ import annotations
 
 import base64
 import logging
+import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from weakref import ref
@@ -30,8 +35,9 @@ import msgspec
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.asgi import Fallback
-from rucket.ports.index import ColdPageError, UntrackedReadError
+from rucket.ports.index import ColdPageError, Table, UntrackedReadError
 from rucket.service.geo.requests.placement import allows_stale_reads
+from rucket.state.rows import find_bucket, object_row_key
 from rucket.wire.admin.api import ADMIN_BUCKETS
 from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
 from rucket.wire.minio import api as minio
@@ -47,6 +53,7 @@ from rucket.wire.s3.isolated_reads import (
     PlainRead,
 )
 from rucket.wire.s3.protocol.request_observer import RequestReport
+from rucket.wire.s3.read_batches import ReadBatches
 from rucket.wire.s3.request_ids import request_ids
 from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
 from rucket.wire.s3.response_rendering import RenderHead, ResponseRenderer
@@ -74,6 +81,9 @@ SKIPPED_COUNT_MAX: Final = 60
 A failed attempt repeats work, so reads of large or missing objects would otherwise become slower.
 """
 
+BUSY_GAP_S: Final = 0.001
+"""An uncached read may join a batch if it arrives this soon after another connection's read."""
+
 _PLAIN_HEADERS: Final = NEUTRAL_HEADERS.union(SELECTING_HEADERS)
 _PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=GetObject")}
 """The SDKs for Go and JavaScript name the operation in the query."""
@@ -89,6 +99,7 @@ class _Request(msgspec.Struct):
 
     Attributes:
         authenticated: set by the first attempt to serve the read, and never before its barrier.
+        prepared: the response or the failure that the read's batch has produced.
     """
 
     signed: SignedRequest
@@ -98,17 +109,19 @@ class _Request(msgspec.Struct):
     started_s: float
     received_ms: int
     authenticated: Authenticated | None = None
+    prepared: CachedResponse | ColdPageError | Fallback | None = None
+    has_waited_for_disk: bool = False
 
 
 class _WaitingRead(msgspec.Struct):
-    """Implements `WaitingRead`. The request counts as in flight while it waits."""
+    """Implements `WaitingRead`. With a ticket, the request counts as in flight while it waits."""
 
     serve: Callable[
-        [_Request, bytes, Callable[[bytes], None], Ticket], Fallback | WaitingRead | None
+        [_Request, bytes, Callable[[bytes], None], Ticket | None], Fallback | WaitingRead | None
     ]
     request: _Request
     queue: AdmissionQueue
-    ticket: Ticket
+    ticket: Ticket | None
     started_s: float
     on_ready: Callable[[WaitingRead], None] | None = None
     error: Exception | None = None
@@ -117,14 +130,18 @@ class _WaitingRead(msgspec.Struct):
         self.error = error
         if self.on_ready is not None:
             self.on_ready(self)
-        self.queue.leave(self.ticket)
+        if self.ticket is not None:
+            self.queue.leave(self.ticket)
 
     def respond(
         self, date_line: bytes, write: Callable[[bytes], None]
     ) -> Fallback | WaitingRead | None:
         if self.error is not None:
             return Fallback.BARRIER
-        return self.serve(self.request, date_line, write, self.ticket)
+        outcome = self.serve(self.request, date_line, write, self.ticket)
+        if type(outcome) is _WaitingRead and outcome.ticket is self.ticket:
+            self.ticket = None  # The read keeps its ticket while it waits for its batch.
+        return outcome
 
 
 class ImmediateReads:
@@ -164,6 +181,9 @@ class ImmediateReads:
         self._routes: dict[tuple[str, bytes], Route] = {}
         self._request_ids = request_ids(context.random)
         self._backoff_count = self._left_to_skip = 0
+        self._batches = ReadBatches(context.tasks, self._serve_batch)
+        self._last_remote = ""
+        self._last_read_s = -math.inf
 
     def respond(
         self,
@@ -234,7 +254,22 @@ class ImmediateReads:
         fields, peer, received_ms = signed.headers, request.peer, request.received_ms
         if ticket is not None:
             entry = self._cache.get(key)
-        is_first_attempt = request.authenticated is None
+        if (prepared := request.prepared) is not None:
+            request.prepared = None
+            if isinstance(prepared, ColdPageError):
+                return self._wait_for_row(request, prepared)
+            if isinstance(prepared, Fallback):
+                return prepared
+        elif (
+            entry is None
+            and request.started_s - self._last_read_s <= BUSY_GAP_S
+            and peer.remote != self._last_remote
+            and not request.has_waited_for_disk
+        ):
+            waiting = _WaitingRead(self._serve, request, self._queue, ticket, request.started_s)
+            if self._batches.try_join(waiting):
+                self._last_read_s = context.clock.monotonic_s()
+                return waiting
         try:
             if (authenticated := request.authenticated) is None:
                 host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
@@ -244,7 +279,9 @@ class ImmediateReads:
             read = PlainRead(
                 method, raw_path, resolved, query, fields, requester, peer, received_ms
             )
-            if not (
+            if prepared is not None:  # The batch has just run the operation for this request.
+                entry = prepared
+            elif not (
                 entry is not None
                 and entry.requester() is requester
                 and self._index.is_unchanged(entry.rows)
@@ -259,7 +296,7 @@ class ImmediateReads:
                     return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read, raw_query)
         except ColdPageError as error:
-            return self._wait_for_row(request, error) if is_first_attempt else Fallback.COLD_PAGE
+            return self._wait_for_row(request, error)
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
         request_id = next(self._request_ids)
@@ -269,6 +306,7 @@ class ImmediateReads:
         else:
             self._queue.identify(ticket, requester.share_name)
         duration_s = context.clock.monotonic_s() - request.started_s
+        self._last_remote, self._last_read_s = peer.remote, request.started_s + duration_s
         self._observer.finished(
             RequestReport(
                 finished_ms=received_ms + int(duration_s * 1000),
@@ -290,16 +328,79 @@ class ImmediateReads:
                 response_headers=entry.headers,
                 cipher_suite=peer.cipher_suite,
                 tls_version=peer.tls_version,
+                fallback=Fallback.COLD_PAGE if request.has_waited_for_disk else "",
             )
         )
         return None
+
+    def _serve_batch(self, batch: list[_WaitingRead]) -> None:
+        """Authenticates all reads, loads their rows, runs their operations, and then responds."""
+        requests = [waiting.request for waiting in batch]
+        for request in requests:
+            target = request.target
+            host_bucket = (target.bucket or "") if target.is_virtual_host else ""
+            try:
+                request.authenticated = authenticate(
+                    self._context, request.signed, request.received_ms, host_bucket
+                )
+            except Exception as error:  # noqa: BLE001 - the application repeats the request
+                request.prepared = self._failure_of(error)
+        if self._is_index_cold():
+            for request in requests:
+                request.prepared = Fallback.COLD_PAGE
+        else:
+            self._preload_rows([each.target for each in requests if each.prepared is None])
+            for request in requests:
+                if request.authenticated is not None:
+                    request.prepared = self._prepare(request, request.authenticated)
+        for waiting in batch:
+            waiting.end_wait(None)
+
+    def _preload_rows(self, targets: list[RequestTarget]) -> None:
+        index = self._index
+        with suppress(Exception):  # An operation that needs an unreadable row fails on its own.
+            names = {target.bucket or "": None for target in targets}
+            buckets = index.read(lambda rows: {name: find_bucket(rows, name) for name in names})
+            keys = [
+                object_row_key(bucket.bucket_id, target.key or "")
+                for target in targets
+                if (bucket := buckets[target.bucket or ""]) is not None
+            ]
+            index.preload(Table.OBJECTS, keys)
+
+    def _prepare(
+        self, request: _Request, authenticated: Authenticated
+    ) -> CachedResponse | ColdPageError | Fallback:
+        signed = request.signed
+        read = PlainRead(
+            signed.method,
+            signed.raw_path,
+            request.target,
+            _PLAIN_QUERIES[signed.raw_query],
+            signed.headers,
+            authenticated.requester,
+            request.peer,
+            request.received_ms,
+        )
+        try:
+            return self._run_operation(request.key, read, signed.raw_query)
+        except Exception as error:  # noqa: BLE001 - the application repeats the request
+            return self._failure_of(error)
+
+    def _failure_of(self, error: Exception) -> ColdPageError | Fallback:
+        if isinstance(error, ColdPageError):
+            return error.with_traceback(None)  # Its frames refer to the request.
+        return self._fall_back(error)
 
     def _wait_for_row(self, request: _Request, error: ColdPageError) -> Fallback | WaitingRead:
         context, offloading = self._context, self._context.offloading_index
         if offloading is None or error.lookup is None or request.authenticated is None:
             return Fallback.COLD_PAGE
+        if request.has_waited_for_disk:
+            return Fallback.COLD_PAGE
         if (ticket := self._queue.try_enter(context.clock.monotonic_s())) is None:
             return Fallback.ADMISSION
+        request.has_waited_for_disk = True
         self._queue.identify(ticket, request.authenticated.requester.share_name)
         waiting = _WaitingRead(self._serve, request, self._queue, ticket, request.started_s)
         context.tasks.spawn_essential(self._load_row(offloading, error.lookup, waiting), "cold row")

@@ -13,9 +13,10 @@ _PORT = "rucket.ports.index"
 _EXEMPT_MODULES = ("rucket.store.store", "tests.simulation.")
 """The embedded store always has a local index, and the simulations observe it from callbacks."""
 
-_EXEMPT_FUNCTIONS = frozenset({"apply_entries", "applied_position", "local_mark"})
+_EXEMPT_FUNCTIONS = frozenset({"apply_entries", "applied_position", "local_mark", "_preload_rows"})
 """`applied_position` reads a large table only if the index is empty. `local_mark` reads a row that
-exists only in a node's local copy.
+exists only in a node's local copy. `_preload_rows` uses a `RecordingReader`, which exists only for
+a local index and does not wait for the disk.
 """
 
 

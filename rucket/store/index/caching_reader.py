@@ -15,6 +15,7 @@ invent. In other tables, requests for unknown keys could evict the useful rows.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from operator import methodcaller
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
@@ -32,7 +33,7 @@ from rucket.store.index.change_tracking import CACHED_TABLES
 from rucket.store.index.row_versions import group_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from contextlib import AbstractContextManager
 
     from rucket.ports.index import FullRow, IndexDiskUsage, ReadSet, ReadSnapshot, Row, Snapshot
@@ -207,12 +208,27 @@ class _RecordingReader(RecordingReader):
         self._row_versions = row_versions
         self._words = row_versions.words
         self._read: list[tuple[int, int]] = []
+        self._preloaded: dict[tuple[Table, bytes], _Entry] = {}
         self.has_loaded_rows = False
 
     @override
     def begin(self) -> None:
         self._read = []
         self.has_loaded_rows = False
+
+    @override
+    def preload(self, table: Table, keys: Sequence[bytes]) -> None:
+        """The rows stay outside the cache until they are read, so `has_loaded_rows` is correct."""
+        self._preloaded = {}
+        keys = [key for key in keys if self._rows.find(table, key) is None]
+        if len(keys) <= 1:
+            return
+        newest = self._row_versions.newest
+        with self._index.snapshot() as snapshot:
+            for key in keys:
+                with suppress(ColdPageError):
+                    if (found := snapshot.get_with_attachment(table, key)) is not None:
+                        self._preloaded[table, key] = group_of(table, key), newest, *found
 
     @override
     def read_set(self) -> ReadSet:
@@ -259,6 +275,11 @@ class _RecordingReader(RecordingReader):
     def _load(self, table: Table, key: bytes, *, with_attachment: bool) -> _Entry:
         if table not in CACHED_TABLES:
             raise UntrackedReadError(table)
+        row = self._preloaded.pop((table, key), None) if self._preloaded else None
+        if row is not None and self._words[row[0]] <= row[1]:
+            self._rows.add(table, key, row)
+            self.has_loaded_rows = True
+            return row
         newest = self._row_versions.newest
         value: bytes | None
         try:

@@ -4,6 +4,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import count
 
 import pytest
 
@@ -11,7 +12,7 @@ from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.net.http.response_head import render_response_head
 from rucket.ports.asgi import ENDED_BARRIER, Fallback, Peer
 from rucket.ports.transport import ConnectionLostError
-from rucket.wire import app
+from rucket.wire import app, immediate_reads
 from rucket.wire.s3.shared_barriers import SharedBarriers
 from rucket_platform.histories.linearizability import ConsistencyError
 from tests.simulation.cluster.cluster import Cluster
@@ -27,7 +28,6 @@ pytestmark = pytest.mark.slow
 PLAN = Plan(
     3, inline_size_bytes_max=2048, faults=("isolate_node", "block_one_way", "pause_process")
 )
-PEER = Peer("127.0.0.1:40000", "http", "", "")
 DURATION_S = 20.0
 
 
@@ -48,21 +48,29 @@ class ReadRun(Cluster):
             context.index.recording_reader(), render_response_head, context.cluster.has_lease
         )
 
+        ports = count()
+
         async def serve(scope, receive, send):
             written = []
             if scope["method"] in {"GET", "HEAD"} and not scope["query_string"]:
-                request = scope["method"], scope["raw_path"], scope["headers"], PEER
+                peer = Peer(f"127.0.0.1:{next(ports)}", "http", "", "")
+                request = scope["method"], scope["raw_path"], scope["headers"], peer
                 outcome = responder.respond(*request, b"date: now", written.append)
                 if not isinstance(outcome, Fallback | None):
                     scope[ENDED_BARRIER], ended = outcome, context.tasks.promise()
-                    outcome.on_ready = lambda read: ended.set_result(
-                        read.respond(b"date: now", written.append)
-                    )
+                    outcome.on_ready = partial(self._resume, written, ended)
                     outcome = await ended
                 self.outcomes[outcome] += 1
             await (send(_message(*written)) if written else application(scope, receive, send))
 
         return serve
+
+    def _resume(self, written, ended, read):
+        outcome = read.respond(b"date: now", written.append)
+        if isinstance(outcome, Fallback | None):
+            ended.set_result(outcome)
+        else:
+            outcome.on_ready = partial(self._resume, written, ended)
 
     async def live(self):
         await self.start()
@@ -137,7 +145,8 @@ def _run(kind, seed):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_reads_are_linearizable_under_partitions_and_pauses(seed):
+def test_reads_are_linearizable_under_partitions_and_pauses(seed, monkeypatch):
+    monkeypatch.setattr(immediate_reads, "BUSY_GAP_S", 0.2)  # Many reads then join a batch.
     outcomes = _run(ReadRun, seed).outcomes
 
     assert outcomes[None] > 20

@@ -53,7 +53,7 @@ class RequestReport(msgspec.Struct, frozen=True):
         form_key: the object key of a form upload.
         deleted: the objects of a DeleteObjects request, if the bucket has access logging.
         trace_id: the hexadecimal trace ID. Empty if the request is not traced.
-        fallback: the `Fallback` of a GetObject or HeadObject that the application has served.
+        fallback: the `Fallback` of a GetObject or HeadObject that has left the fast path.
     """
 
     finished_ms: int

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import zlib
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -58,7 +57,7 @@ class _XxHasher:
 
 
 _NEW_HASHERS: dict[ChecksumAlgorithm, Callable[[], Hasher]] = {
-    ChecksumAlgorithm.CRC32: partial(_CrcHasher, zlib.crc32, 4),
+    ChecksumAlgorithm.CRC32: partial(_CrcHasher, awscrt.checksums.crc32, 4),
     ChecksumAlgorithm.CRC32C: partial(_CrcHasher, awscrt.checksums.crc32c, 4),
     ChecksumAlgorithm.CRC64NVME: partial(_CrcHasher, awscrt.checksums.crc64nvme, 8),
     ChecksumAlgorithm.SHA1: partial(hashlib.sha1, usedforsecurity=False),

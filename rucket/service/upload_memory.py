@@ -29,13 +29,15 @@ if TYPE_CHECKING:
 BODY_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 """The default memory limit for request bodies.
 
-A large upload uses up to 3 MiB, so about 80 uploads can run at full speed.
+A large upload needs up to 3 MiB, so about 80 uploads can run at full speed. The first ten or so use
+larger buffers, which save CPU time.
 """
 
 UNCOUNTED_BYTES_MAX: Final = 128 * 1024
 """Buffers up to this size do not count toward the memory limit."""
 
 _STREAMING_SHARE: Final = 7 / 8
+_SPARE_SHARE: Final = 1 / 2
 _ITEM_MARKERS: Final = b"<,[{&"
 _BYTES_PER_ITEM: Final = 64
 
@@ -70,6 +72,11 @@ class UploadMemory:
             return False
         self.held_bytes += counted_bytes
         return True
+
+    def acquire_spare(self, size_bytes: int) -> bool:
+        """Like `acquire`, for a buffer that is larger than necessary. Leaves memory for others."""
+        used_bytes = self.held_bytes + self.transfer_bytes + size_bytes
+        return used_bytes <= self.size_bytes_max * _SPARE_SHARE and self.acquire(size_bytes)
 
     def hold(self, size_bytes_before: int, size_bytes: int) -> bool:
         """Adds a buffer's growth to the memory in use, and returns whether it may grow further.

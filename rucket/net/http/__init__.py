@@ -6,6 +6,7 @@
                   │  ▲                                   │     ▲
                   │  └── response_head <── send ─────────┘     │
                   └── request_body ──────────────── receive ───┘
+    chunk_framing: removes the chunked transfer coding from a body's buffer
     server: listens, limits connections, and checks timeouts every `CHECK_INTERVAL_S`
     handshake_listener: handles the PROXY header (proxied_client) and TLS, which precede HTTP
     unread_input: keeps a timeout from dropping a request that the event loop has not read yet

@@ -27,11 +27,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 import msgspec
 
 from rucket.model.encoding.percent_escapes import unescape
+from rucket.net.http.chunk_framing import MalformedBodyError
 from rucket.net.http.forwarding_headers import apply_forwarding_headers
 from rucket.net.http.request_body import (
+    BufferedBody,
     ChunkedBody,
     IncomingBody,
-    MalformedBodyError,
     NoIncomingBody,
     SizedBody,
 )
@@ -229,7 +230,7 @@ class Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         """Handles `nbytes` new bytes in the buffer from `get_buffer`."""
         if self._body is not _NO_BODY and (body := self._body_to_fill()) is not None:
-            body.advance(nbytes)
+            self._pending += body.advance(nbytes)
             if body.is_ready:
                 self._stop_reading_body()
                 self._wake()
@@ -318,10 +319,10 @@ class Connection(asyncio.BufferedProtocol):
             self._peer = peer
         return peer
 
-    def _body_to_fill(self) -> SizedBody | None:
+    def _body_to_fill(self) -> BufferedBody | None:
         """Returns the current request body if incoming bytes can go directly into its buffer."""
         body = self._body
-        if isinstance(body, SizedBody) and not body.is_ready and not self._pending:
+        if isinstance(body, BufferedBody) and not body.is_ready and not self._pending:
             return body
         return None
 
@@ -512,7 +513,7 @@ class Connection(asyncio.BufferedProtocol):
         self._head = None
         self._response = None
         if head.has_body:
-            if not self._body.has_ended or self._body.has_trailing_data:
+            if not self._body.has_ended:
                 self._keeps_alive = False
             self._body.discard()
             self._body = _NO_BODY
@@ -549,7 +550,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def _begin_body(self, head: RequestHead) -> None:
         if head.is_chunked:
-            self._body = ChunkedBody()
+            self._body = ChunkedBody(self._owner.buffer_budget)
+            if head.is_http_1_0:  # An HTTP/1.0 proxy may see other boundaries. RFC 9112 §6.1.
+                self._keeps_alive = False
         else:
             self._body = SizedBody(head.content_length, self._owner.buffer_budget)
             self._body.feed(self._pending)
@@ -633,8 +636,6 @@ class Connection(asyncio.BufferedProtocol):
     def _response_head(self, response: _Response) -> bytes:
         assert self._head is not None
         headers = response.headers
-        if self._body.has_trailing_data:
-            self._keeps_alive = False
         if CLOSE in headers:
             self._keeps_alive = False
         elif not self._keeps_alive:

@@ -1,32 +1,34 @@
 """Buffers for incoming request bodies.
 
-The kernel reads a body of known length directly into the buffer that the application receives. The
+The kernel or the TLS layer reads a body directly into the buffer that the application receives. The
 buffer starts small and grows only as data arrives, so a large Content-Length alone costs no memory.
-llhttp decodes chunked bodies. Source: RFC 9112 §6 and §7.
+A client that fills a large buffer without a pause gets bulk buffers while memory is plentiful,
+because each buffer costs several thread hand-offs. Source: RFC 9112 §6 and §7.
 """
 
 from __future__ import annotations
 
 from typing import Final, Protocol
 
-import httptools
 from typing_extensions import override
 
 from rucket.model.encoding.raw_buffers import uninitialized
+from rucket.net.http.chunk_framing import ChunkFraming
+from rucket.net.http.chunk_framing import MalformedBodyError as MalformedBodyError  # noqa: PLC0414
 
 SMALL_BUFFER_BYTES: Final = 64 * 1024
 LARGE_BUFFER_BYTES: Final = 1024 * 1024
+BULK_BUFFER_BYTES: Final = 4 * 1024 * 1024
 FRAMING_BYTES_MAX: Final = 4 * 1024
 """The number of bytes by which the last buffer of a body may exceed the normal size.
 
 This avoids an extra buffer when chunk signatures make a body slightly larger than a round size.
 """
 
-_CHUNKED_HEAD = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
+READ_AHEAD_BYTES_MAX: Final = 256 * 1024
+"""How far a read may go beyond the current chunk, and therefore beyond the end of the body."""
 
-
-class MalformedBodyError(Exception):
-    """The chunked encoding of a body is invalid."""
+_UNKNOWN_BYTES: Final = 1 << 80
 
 
 class BufferBudget(Protocol):
@@ -34,6 +36,10 @@ class BufferBudget(Protocol):
 
     def acquire(self, size_bytes: int) -> bool:
         """Tries to reserve memory for a buffer. A successful call must be followed by `release`."""
+        ...
+
+    def acquire_spare(self, size_bytes: int) -> bool:
+        """Like `acquire`, but succeeds only while much of the budget is unused."""
         ...
 
     def release(self, size_bytes: int) -> None:
@@ -61,11 +67,6 @@ class IncomingBody(Protocol):
         """Whether the whole body has arrived, even if it has not been taken yet."""
         ...
 
-    @property
-    def has_trailing_data(self) -> bool:
-        """Whether data after the body was discarded. If so, the connection cannot be reused."""
-        ...
-
     def take(self) -> bytes | bytearray:
         """Returns the buffered bytes, which the caller then owns."""
         ...
@@ -89,7 +90,6 @@ class NoIncomingBody(IncomingBody):
     is_ready = True
     has_data = False
     has_ended = True
-    has_trailing_data = False
 
     @override
     def take(self) -> bytes:
@@ -104,22 +104,30 @@ class NoIncomingBody(IncomingBody):
         """Does nothing."""
 
 
-class SizedBody(IncomingBody):
-    """A body of known length.
+class BufferedBody(IncomingBody):
+    """A body that the kernel or the TLS layer reads directly into its buffer.
 
     Args:
-        size_bytes: the length, which must be positive.
-        budget: the budget for large buffers. Small buffers are used when it is exhausted.
+        size_bytes: an upper bound for the length.
+        budget: the budget for large and bulk buffers. Without it, all buffers are small.
     """
 
-    __slots__ = ("_budget", "_buffer", "_filled_bytes", "_is_large", "_remaining_bytes")
+    __slots__ = (
+        "_budget",
+        "_buffer",
+        "_filled_bytes",
+        "_is_fast",
+        "_is_large",
+        "_lent_bytes",
+        "_remaining_bytes",
+    )
 
-    has_trailing_data = False
-
-    def __init__(self, size_bytes: int, budget: BufferBudget) -> None:
+    def __init__(self, size_bytes: int, budget: BufferBudget | None) -> None:
         self._remaining_bytes = size_bytes  # bytes not yet received
         self._budget = budget
-        self._is_large = False
+        self._is_large = False  # whether the buffer is charged to the budget
+        self._is_fast = False  # whether the client has filled the previous large buffer
+        self._lent_bytes = 0  # the charge for a bulk buffer that the application has taken
         self._buffer = bytearray()
         self._filled_bytes = 0
 
@@ -145,21 +153,34 @@ class SizedBody(IncomingBody):
 
         If no space is left, the buffered data is ready to be read.
         """
+        if not self._buffer and self._is_fast:
+            self._grow()
         if not self._buffer:
             self._buffer = bytearray(_buffer_size(self._remaining_bytes, SMALL_BUFFER_BYTES))
         return memoryview(self._buffer)[self._filled_bytes :]
 
-    def advance(self, size_bytes: int) -> None:
-        """Records that `size_bytes` bytes were read into `space`."""
+    def advance(self, size_bytes: int) -> bytes:
+        """Records that `size_bytes` bytes were read into `space`.
+
+        Returns:
+            The bytes that follow the body, and therefore belong to the next request.
+        """
         self._filled_bytes += size_bytes
         self._remaining_bytes -= size_bytes
         if self._remaining_bytes and self._filled_bytes == len(self._buffer) and not self._is_large:
             self._grow()
+        return b""
 
     def _grow(self) -> None:
-        size_bytes = _buffer_size(self._filled_bytes + self._remaining_bytes, LARGE_BUFFER_BYTES)
-        if not self._budget.acquire(size_bytes):
+        if self._budget is None:
             return
+        wanted_bytes = self._filled_bytes + self._remaining_bytes
+        size_bytes = _buffer_size(wanted_bytes, BULK_BUFFER_BYTES)
+        if not (self._is_fast and self._budget.acquire_spare(size_bytes)):
+            size_bytes = _buffer_size(wanted_bytes, LARGE_BUFFER_BYTES)
+            if not self._budget.acquire(size_bytes):
+                self._is_fast = False
+                return
         self._is_large = True
         grown = uninitialized(size_bytes)
         grown[: self._filled_bytes] = self._buffer
@@ -167,13 +188,52 @@ class SizedBody(IncomingBody):
 
     @override
     def take(self) -> bytearray:
-        is_full = self._filled_bytes == len(self._buffer)
-        data = self._buffer if is_full else self._buffer[: self._filled_bytes]
-        self.discard()
+        if self._lent_bytes:
+            self._release()
+        data, size_bytes = self._buffer, len(self._buffer)
+        self._is_fast = self._is_large and self._filled_bytes == size_bytes
+        if self._is_large:
+            # Not every application counts the buffers that it takes. A bulk buffer therefore stays
+            # charged until the application asks for more data.
+            self._is_large = False
+            self._lent_bytes = size_bytes
+            if size_bytes <= LARGE_BUFFER_BYTES + FRAMING_BYTES_MAX:
+                self._release()
+        if self._filled_bytes < size_bytes:
+            try:
+                del data[self._filled_bytes :]
+            except BufferError:  # The event loop or a traceback still has a view of the buffer.
+                data = data[: self._filled_bytes]
+        self._buffer = bytearray()
+        self._filled_bytes = 0
         return data
 
     @override
+    def discard(self) -> None:
+        if self._lent_bytes:
+            self._release()
+        if self._is_large:
+            self._is_large = False
+            self._lent_bytes = len(self._buffer)
+            self._release()
+        self._buffer = bytearray()
+        self._filled_bytes = 0
+
+    def _release(self) -> None:
+        assert self._budget is not None, "the buffer was charged to the budget"
+        self._budget.release(self._lent_bytes)
+        self._lent_bytes = 0
+
+
+class SizedBody(BufferedBody):
+    """A body of known length, which must be positive."""
+
+    __slots__ = ()
+
+    @override
     def feed(self, data: bytearray) -> None:
+        if self._lent_bytes:
+            self._release()
         while data and not self.is_ready:
             if not self._buffer and len(data) >= self._remaining_bytes <= SMALL_BUFFER_BYTES:
                 # The whole body arrived with the headers, as most small bodies do.
@@ -186,14 +246,6 @@ class SizedBody(IncomingBody):
             self.advance(size_bytes)
             del data[:size_bytes]
 
-    @override
-    def discard(self) -> None:
-        if self._is_large:
-            self._is_large = False
-            self._budget.release(len(self._buffer))
-        self._buffer = bytearray()
-        self._filled_bytes = 0
-
 
 def _buffer_size(remaining_bytes: int, default_bytes: int) -> int:
     return (
@@ -201,63 +253,56 @@ def _buffer_size(remaining_bytes: int, default_bytes: int) -> int:
     )
 
 
-class ChunkedBody(IncomingBody):
+class ChunkedBody(BufferedBody):
     """A body with chunked transfer encoding.
 
-    Pipelined data that arrives with the last chunk is discarded, because the parser does not report
-    where it starts. A client can still reuse the connection if it waits for the response before
-    sending its next request.
+    The framing is read into the buffer together with the data, and is removed after each read. Only
+    the data that follows a size line in the same read is moved.
     """
 
-    has_ended = False
-    has_trailing_data = False
+    __slots__ = ("_error", "_framing")
 
-    def __init__(self) -> None:
-        self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
-        self._parser.feed_data(_CHUNKED_HEAD)
-        self._buffer = bytearray()
+    def __init__(self, budget: BufferBudget | None = None) -> None:
+        super().__init__(_UNKNOWN_BYTES, budget)
+        self._framing = ChunkFraming()
+        self._error: str | None = None
 
     @property
     @override
     def is_ready(self) -> bool:
-        return self.has_ended or len(self._buffer) >= SMALL_BUFFER_BYTES
-
-    @property
-    @override
-    def has_data(self) -> bool:
-        return bool(self._buffer)
-
-    def on_body(self, data: bytes) -> None:
-        """Parser callback that buffers decoded body data."""
-        if not self.has_ended:
-            self._buffer += data
-
-    def on_message_begin(self) -> None:
-        """Parser callback for the start of a request, including a pipelined request."""
-        self.has_trailing_data = self.has_ended
-
-    def on_message_complete(self) -> None:
-        """Parser callback for the end of the body."""
-        self.has_ended = True
+        return (
+            self._remaining_bytes == 0
+            or 0 < self._filled_bytes == len(self._buffer)
+            or self._error is not None
+        )
 
     @override
-    def take(self) -> bytearray:
-        data, self._buffer = self._buffer, bytearray()
-        return data
+    def space(self) -> memoryview:
+        return super().space()[: self._framing.data_bytes + READ_AHEAD_BYTES_MAX]
+
+    @override
+    def advance(self, size_bytes: int) -> bytes:
+        """See `BufferedBody.advance`. The next call of `feed` reports invalid framing."""
+        start = self._filled_bytes
+        end = start + size_bytes
+        try:
+            data_end, body_end = self._framing.strip(self._buffer, start, end)
+        except MalformedBodyError as error:
+            self._error = str(error)
+            return b""
+        if not self._framing.has_ended:
+            return super().advance(data_end - start)
+        self._filled_bytes, self._remaining_bytes = data_end, 0
+        return bytes(self._buffer[body_end:end])
 
     @override
     def feed(self, data: bytearray) -> None:
-        if self.has_ended or not data or self._parser is None:
-            return
-        try:
-            self._parser.feed_data(bytes(data))
-        except httptools.HttpParserError as error:
-            self.has_trailing_data = True
-            if not self.has_ended:
-                raise MalformedBodyError(str(error)) from error
-        data.clear()
-
-    @override
-    def discard(self) -> None:
-        self._parser = None  # Its callbacks refer back to this object.
-        self._buffer = bytearray()
+        if self._lent_bytes:
+            self._release()
+        while data and not self.is_ready:
+            with self.space() as space:
+                size_bytes = min(len(space), len(data))
+                space[:size_bytes] = memoryview(data)[:size_bytes]
+            del data[: size_bytes - len(self.advance(size_bytes))]
+        if self._error is not None:
+            raise MalformedBodyError(self._error)

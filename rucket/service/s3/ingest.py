@@ -63,6 +63,9 @@ At this size, hashing takes as long as handing the work to a thread.
 """
 
 _LAST_BUFFER_SIZE_BYTES_MAX = BUFFER_SIZE_BYTES + BUFFER_SIZE_BYTES // 4
+_WHOLE_PIECE_BYTES_MIN = BUFFER_SIZE_BYTES - BUFFER_SIZE_BYTES // 4
+"""A piece of this size is a buffer by itself. Removing its framing has left it slightly short."""
+
 _PARALLEL_BYTES_MIN = 256 * 1024
 """The minimum buffer size at which parallel hashing and writing is worth two extra thread hops."""
 
@@ -319,12 +322,15 @@ async def _receive_buffer(
     A short remainder is appended to this buffer, because a separate buffer would cost another
     thread hop.
     """
-    size_bytes_wanted = BUFFER_SIZE_BYTES
-    if size_bytes_left is not None and size_bytes_left <= _LAST_BUFFER_SIZE_BYTES_MAX:
-        size_bytes_wanted = _LAST_BUFFER_SIZE_BYTES_MAX + 1
     piece = await payload.read()
     buffer = piece if isinstance(piece, bytearray) else bytearray(piece)
     size_bytes = len(buffer)
+    if size_bytes_left is not None and (
+        size_bytes_left <= _LAST_BUFFER_SIZE_BYTES_MAX or size_bytes_left == size_bytes
+    ):
+        size_bytes_wanted = size_bytes_left + _LAST_BUFFER_SIZE_BYTES_MAX
+    else:
+        size_bytes_wanted = 0 if size_bytes >= _WHOLE_PIECE_BYTES_MIN else BUFFER_SIZE_BYTES
     may_grow = memory.hold(0, size_bytes)
     try:
         while piece and size_bytes < size_bytes_wanted:

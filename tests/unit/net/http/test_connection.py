@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from random import Random
 from typing import TYPE_CHECKING
 
 import pytest
@@ -75,14 +76,44 @@ class TestRequests:
 
         serve(scenario)
 
-    @pytest.mark.parametrize("next_request", [put(b"/b", b"lost"), b"G", b"\0"])
-    def test_what_comes_with_the_end_of_chunks_is_not_looked_at(self, next_request: bytes) -> None:
-        """It could be a request that somebody else has hidden there. The connection says so."""
-        wire = b"POST /a HTTP/1.1\r\n" + HOST + b"transfer-encoding: chunked\r\n\r\n"
+    @pytest.mark.parametrize("size_bytes", [1, 100_000, 6 * MIB])
+    def test_requests_after_a_chunked_body_stay_intact(self, size_bytes: int) -> None:
+        data, later = Random(size_bytes).randbytes(size_bytes), Random(0).randbytes(MIB)
+        head = b"POST /a HTTP/1.1\r\n" + HOST + b"transfer-encoding: chunked\r\n\r\n"
+        request = head + b"%x;a=b\r\n%s\r\n0\r\nx-c: d\r\n\r\n" % (size_bytes, data)
 
         async def scenario(served: Served) -> None:
             async with served.peer() as peer:
-                peer.send(wire + b"1\r\na\r\n0\r\n\r\n" + next_request)
+                peer.send(request + request + put(b"/b", later))
+
+                assert (await peer.answer())[2] == b"POST /a? " + data
+                assert (await peer.answer())[2] == b"POST /a? " + data
+                assert (await peer.answer())[2] == b"PUT /b? " + later
+
+        serve(scenario)
+
+    @pytest.mark.parametrize("size_bytes", [1, 2 * MIB])
+    @pytest.mark.parametrize("end", [b"\n0\r\n\r\n", b"\r\n0\r\n\n", b"\r\n0 \r\n\r\n"])
+    def test_no_request_is_served_after_broken_chunks(self, size_bytes: int, end: bytes) -> None:
+        head = b"POST /a HTTP/1.1\r\n" + HOST + b"transfer-encoding: chunked\r\n\r\n"
+
+        async def scenario(served: Served) -> None:
+            async with served.peer() as peer:
+                peer.send(head + b"%x\r\n" % size_bytes + bytes(size_bytes) + end + put(b"/b", b""))
+
+                _, headers, body = await peer.answer()
+
+                assert (body, headers[b"connection"]) == (b"POST /a? broken off", b"close")
+                assert await peer.rest() == b""
+
+        serve(scenario)
+
+    def test_a_chunked_http_1_0_request_ends_the_connection(self) -> None:
+        head = b"POST /a HTTP/1.0\r\nconnection: keep-alive\r\ntransfer-encoding: chunked\r\n\r\n"
+
+        async def scenario(served: Served) -> None:
+            async with served.peer() as peer:
+                peer.send(head + b"1\r\na\r\n0\r\n\r\n" + put(b"/b", b"hidden"))
 
                 _, headers, body = await peer.answer()
 

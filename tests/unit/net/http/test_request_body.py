@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rucket.net.http.chunk_framing import METADATA_BYTES_MAX
 from rucket.net.http.request_body import (
+    BULK_BUFFER_BYTES,
     LARGE_BUFFER_BYTES,
     SMALL_BUFFER_BYTES,
+    BufferedBody,
     ChunkedBody,
     MalformedBodyError,
     SizedBody,
@@ -18,13 +23,13 @@ from rucket.service.upload_memory import UploadMemory
 MIB = 1024 * 1024
 
 
-def fill(body: SizedBody, data: bytes, step: int) -> list[bytes]:
+def fill(body: BufferedBody, data: bytes, step: int) -> list[bytes]:
     """What `body` hands out of `data`, which the kernel writes `step` bytes at a time."""
     pieces, position = [], 0
     while not body.has_ended or body.has_data:
         while not body.is_ready:
             space = body.space()
-            size = min(len(space), step)
+            size = min(len(space), step, len(data) - position)
             space[:size] = data[position : position + size]
             space.release()
             body.advance(size)
@@ -128,3 +133,75 @@ class TestChunkedBody:
 
         assert body.has_ended
         assert body.take() == b"a"
+
+    @pytest.mark.parametrize(
+        ("start", "filler"),
+        [(b"1;", b"a"), (b"", b"0"), (b"0\r\nx: ", b"a"), (b"0\r\n", b"x: a\r\n")],
+        ids=["extension", "zeros", "one trailer", "many trailers"],
+    )
+    def test_extensions_and_trailers_are_bounded(self, start: bytes, filler: bytes) -> None:
+        body = ChunkedBody()
+        body.feed(bytearray(start + filler * (METADATA_BYTES_MAX // len(filler) - 10)))
+
+        with pytest.raises(MalformedBodyError, match="too long"):
+            body.feed(bytearray(filler * 20))
+
+
+def _body_and_wire(
+    data: bytes, chunk_bytes: int | None, memory: UploadMemory
+) -> tuple[BufferedBody, bytes]:
+    if chunk_bytes is None:
+        return SizedBody(len(data), memory), data
+    chunks = [data[start : start + chunk_bytes] for start in range(0, len(data), chunk_bytes)]
+    wire = b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in [*chunks, b""])
+    return ChunkedBody(memory), wire
+
+
+@pytest.mark.parametrize("chunk_bytes", [None, 32 * 1024, MIB + 10])
+class TestBufferSizes:
+    @pytest.mark.parametrize(
+        ("budget_bytes", "sizes"),
+        [
+            (256 * MIB, [LARGE_BUFFER_BYTES, BULK_BUFFER_BYTES]),
+            (2 * MIB, [LARGE_BUFFER_BYTES] * 5),
+            (MIB, [SMALL_BUFFER_BYTES] * 70),
+        ],
+    )
+    def test_buffers_shrink_under_memory_pressure(
+        self, chunk_bytes: int | None, budget_bytes: int, sizes: list[int]
+    ) -> None:
+        data, memory = Random(1).randbytes(11 * MIB // 2 - 100), UploadMemory(budget_bytes)
+        body, wire = _body_and_wire(data, chunk_bytes, memory)
+
+        pieces = fill(body, wire, 200_001)
+        body.discard()
+
+        assert b"".join(pieces) == data
+        assert [len(piece) for piece in pieces[: len(sizes)]] == sizes
+        assert memory.held_bytes == 0
+
+    def test_a_bulk_buffer_is_charged_until_more_is_requested(
+        self, chunk_bytes: int | None
+    ) -> None:
+        memory = UploadMemory()
+        body, wire = _body_and_wire(bytes(7 * MIB), chunk_bytes, memory)
+        pending = bytearray(wire)
+        for _ in range(2):
+            body.feed(pending)
+            body.take()
+
+        assert memory.held_bytes == BULK_BUFFER_BYTES
+        body.feed(bytearray())
+        assert memory.held_bytes == 0
+
+    def test_a_client_that_pauses_gets_a_small_buffer_again(self, chunk_bytes: int | None) -> None:
+        memory = UploadMemory()
+        body, wire = _body_and_wire(bytes(7 * MIB), chunk_bytes, memory)
+        pending = bytearray(wire[: 2 * MIB])
+        for _ in range(2):
+            body.feed(pending)
+            body.take()
+        body.feed(pending)
+
+        assert len(body.space()) == SMALL_BUFFER_BYTES
+        assert memory.held_bytes == 0

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import ResourceRefused, SubstrateError
@@ -43,47 +44,53 @@ class PartialCreateError(SubstrateError):
         self.resource_id, self.state = resource_id, state
 
 
-class ResourceKind(Protocol):
-    """The check, diff and CRUD operations of a resource type."""
+class ResourceKind(ABC):
+    """The check, diff and CRUD operations of a resource type.
 
-    @property
-    def token(self) -> str:
-        """The Pulumi type token."""
+    Attributes:
+        token: The Pulumi type token.
+        inputs: Maps the name of each input to whether it is required.
+        secrets: The names of the properties that are encrypted in the state.
+        desired: The desired values for properties that are observed rather than declared. These
+            properties can drift, and an update restores them. They are treated as inputs, so that
+            a preview shows `"dead" => "running"`.
+    """
 
-    @property
-    def secrets(self) -> frozenset[str]:
-        """The names of the properties that are encrypted in the state."""
-
-    @property
-    def inputs(self) -> Mapping[str, bool]:
-        """Maps the name of each input to whether it is required."""
-
-    @property
-    def desired(self) -> Mapping[str, Any]:
-        """The desired values for properties that are observed rather than declared.
-
-        These properties can drift, and an update restores them. They are treated as inputs, so that
-        a preview shows `"dead" => "running"`.
-        """
+    token: str
+    inputs: Mapping[str, bool]
+    secrets: frozenset[str] = frozenset()
+    desired: Mapping[str, Any] = {}
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Validate the inputs, and return an error message for each invalid property."""
+        """Validate the inputs, and return an error message for each invalid property.
 
+        The default accepts all inputs, because most are validated as part of the topology.
+        """
+        del inputs
+        return {}
+
+    @abstractmethod
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Return the effect of each changed property. Empty if nothing needs to be done."""
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state after a create (empty `state`) or an update."""
+        """Predict the state after a create (empty `state`) or an update. Defaults to the inputs."""
+        del state
+        return dict(inputs)
 
+    @abstractmethod
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Create the resource and return its ID and state. Safe to retry after an interruption."""
 
+    @abstractmethod
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the resource, or return None if it is gone. `state` is empty during an import."""
 
+    @abstractmethod
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Update the resource in place and return its new state."""
 
+    @abstractmethod
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the resource if it exists."""
 

@@ -19,7 +19,13 @@ from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Container, Mapping
@@ -30,7 +36,7 @@ _ID_LENGTH = 20
 _SECRET_LENGTH = 40
 
 
-class AccessKeyKind:
+class AccessKeyKind(ResourceKind):
     """Access keys in the region that the provider instance is bound to.
 
     Args:
@@ -40,15 +46,9 @@ class AccessKeyKind:
     token = "rucket:platform:AccessKey"
     secrets = frozenset({"secret_access_key"})
     inputs: Mapping[str, bool] = {"user": True, "number": True, "is_record": False}
-    desired: Mapping[str, object] = {}
 
     def __init__(self, connection: Connection | None, managed_ids: Container[str] = ()) -> None:
         self._connection, self._managed_ids = connection, managed_ids
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs. Missing inputs are detected elsewhere."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the key if its user or number changes."""

@@ -8,7 +8,13 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 from rucket_platform.topology import BUCKET_SETTINGS
 
 if TYPE_CHECKING:
@@ -18,35 +24,23 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 
-class BucketKind:
+class BucketKind(ResourceKind):
     """Buckets of the region that the provider instance is bound to."""
 
     token = "rucket:platform:Bucket"
-    secrets: frozenset[str] = frozenset()
     inputs: Mapping[str, bool] = {
         "bucket": True,
         **dict.fromkeys(("force_destroy", *BUCKET_SETTINGS), False),
     }
-    desired: Mapping[str, object] = {}
 
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs. The server validates bucket names."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the bucket if its name changes, and apply all other changes in place."""
         in_place = changed(("force_destroy", *BUCKET_SETTINGS), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
         return effects | dict.fromkeys(changed(("bucket",), state, inputs), Effect.REPLACE)
-
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Create the bucket, or adopt a bucket from an earlier deployment or an interrupted run."""

@@ -14,7 +14,13 @@ from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 from rucket_platform.topology.model import PLACEMENT_FIELDS, ROUTING_SETTINGS
 from rucket_platform.wait import poll
 
@@ -37,7 +43,7 @@ ROUTING_DEFAULTS: Mapping[str, Any] = {
 _logger = logging.getLogger(__name__)
 
 
-class BucketRoutingKind:
+class BucketRoutingKind(ResourceKind):
     """Applies `ROUTING_SETTINGS` in the provider's region, and waits for the regions in `peers`.
 
     `home` is an S3 region name. Each peer has the fields of a `Connection`.
@@ -49,15 +55,9 @@ class BucketRoutingKind:
         "bucket": True,
         **dict.fromkeys(("peers", *ROUTING_SETTINGS), False),
     }
-    desired: Mapping[str, object] = {}
 
     def __init__(self, connection: Connection | None, timeout_s: float = 120.0) -> None:
         self._connection, self._timeout_s = connection, timeout_s
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the resource if the bucket changes, and apply all other changes in place."""

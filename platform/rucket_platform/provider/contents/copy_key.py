@@ -15,7 +15,13 @@ from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 from rucket_platform.topology.copies import CopyLink
 
 if TYPE_CHECKING:
@@ -27,18 +33,12 @@ _SECRET = "secret_access_key"
 _LINK = ("bucket", "source", "destination")
 
 
-class CopySecretKind:
+class CopySecretKind(ResourceKind):
     """`rucket:platform:CopySecret`: a random secret that exists only in the stack's state."""
 
     token = "rucket:platform:CopySecret"
     secrets = frozenset({_SECRET})
     inputs: Mapping[str, bool] = {"key_version": True}
-    desired: Mapping[str, object] = {}
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept any version."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update the secret if the version changes."""
@@ -66,7 +66,7 @@ class CopySecretKind:
         """Do nothing, because the resource exists only in the state."""
 
 
-class CopyKeyKind:
+class CopyKeyKind(ResourceKind):
     """`rucket:platform:CopyKey`: a restricted service key in the provider's region."""
 
     token = "rucket:platform:CopyKey"
@@ -77,20 +77,10 @@ class CopyKeyKind:
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection
 
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
-
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the key if its link changes, and apply all other changes in place."""
         keys = changed((*self.inputs, *self.desired), state, inputs)
         return {key: Effect.REPLACE if key in _LINK else Effect.UPDATE for key in keys}
-
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Create the key, or give the key of an earlier deployment the new secret."""

@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient, UserRecord
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -17,13 +23,11 @@ if TYPE_CHECKING:
 _DETAILS = ("display_name", "email")
 
 
-class UserKind:
+class UserKind(ResourceKind):
     """Users of the region that the provider instance is bound to."""
 
     token = "rucket:platform:User"
-    secrets: frozenset[str] = frozenset()
     inputs: Mapping[str, bool] = {"user": True, **dict.fromkeys(_DETAILS, False)}
-    desired: Mapping[str, object] = {}
 
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection

@@ -21,7 +21,13 @@ from rucket_platform.provider.known_keys import (
 )
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -31,7 +37,7 @@ if TYPE_CHECKING:
 _Key = dict[str, str]
 
 
-class UserKeysKind:
+class UserKeysKind(ResourceKind):
     """Keeps `key_count` access keys for a user. The output `access_keys` lists them oldest first.
 
     `inherited` lists the keys that were imported, or that an earlier release created. `shared`
@@ -49,7 +55,6 @@ class UserKeysKind:
         "key_count": True,
         **dict.fromkeys(("inherited", "shared", "layouts"), False),
     }
-    desired: Mapping[str, object] = {}
 
     def __init__(
         self,
@@ -58,11 +63,6 @@ class UserKeysKind:
         managed_ids: set[str],
     ) -> None:
         self._connection, self._saved_keys, self._managed_ids = connection, saved_keys, managed_ids
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the keys if the user changes, and update everything else in place."""

@@ -11,14 +11,14 @@ program, the guard refuses to be deleted, which protects those resources.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.data_guard import discard_data_advice
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.removal.region_removal import lost_regions
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -26,21 +26,8 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 
-class RecordKind:
+class RecordKind(ResourceKind):
     """A resource that exists only in the stack's state."""
-
-    secrets: frozenset[str] = frozenset()
-    desired: Mapping[str, Any] = {}
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
-
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Record the inputs."""

@@ -11,7 +11,7 @@ import os
 import secrets
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, unquote
 
 import yaml
@@ -19,7 +19,7 @@ import yaml
 from rucket_platform.installation import enclosing_project, project_file
 from rucket_platform.provider.engine.login import selected_backend, without_secrets
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _ID_BYTES = 16
 
 
-class IdentityKind:
+class IdentityKind(ResourceKind):
     """Generates a deployment's ID.
 
     The input `stack` has the form `ORGANIZATION/PROJECT/STACK`. `parent_types` is the part of the
@@ -35,14 +35,7 @@ class IdentityKind:
     """
 
     token = "rucket:platform:Identity"
-    secrets: frozenset[str] = frozenset()
     inputs: Mapping[str, bool] = {"stack": True, "parent_types": True}
-    desired: Mapping[str, Any] = {}
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they come from the engine."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update the resource if the deployment has moved, or the state is in another backend."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import SubstrateError
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.sites import Site, all_sites
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 
-class KeyBackupKind:
+class KeyBackupKind(ResourceKind):
     """Saves `users`, which maps each user's name to its keys, at the sites of `layouts`."""
 
     token = "rucket:platform:KeyBackup"
@@ -33,22 +33,12 @@ class KeyBackupKind:
     inputs: Mapping[str, bool] = {"layouts": True, "users": True}
     desired: Mapping[str, Any] = {"stored": True}
 
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they come from other resources."""
-        del inputs
-        return {}
-
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Save the keys again if they or the nodes have changed, or if a copy is missing."""
         keys = changed(("users", "stored"), state, inputs)
         if set(_sites(state)) != set(_sites(inputs)):
             keys.append("layouts")
         return dict.fromkeys(keys, Effect.UPDATE)
-
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Save the keys."""

@@ -30,7 +30,7 @@ from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.sites import Site, all_sites
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.site_files import (
     MASTER_KEYS,
@@ -58,7 +58,7 @@ _PARALLEL_READS = 32
 _logger = logging.getLogger(__name__)
 
 
-class MasterKeysKind:
+class MasterKeysKind(ResourceKind):
     """Keeps a master key for `key_version`. The output `keys` lists the active key first."""
 
     token = "rucket:platform:MasterKeys"

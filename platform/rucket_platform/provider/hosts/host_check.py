@@ -30,7 +30,7 @@ from rucket_platform.hosts.node_requirements import directories_of
 from rucket_platform.hosts.release import RELEASE, build_archive, release_name
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import Properties, is_unknown
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.topology import Host, check_host
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ _READY = "ready"
 _logger = logging.getLogger(__name__)
 
 
-class HostCheckKind:
+class HostCheckKind(ResourceKind):
     """Checks and prepares all hosts of a deployment before any node changes.
 
     Each element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It may
@@ -50,7 +50,6 @@ class HostCheckKind:
     """
 
     token = "rucket:platform:HostCheck"
-    secrets: frozenset[str] = frozenset()
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "release", "nodes"), True),
         "boot_timeout_s": False,

@@ -31,7 +31,7 @@ from rucket_platform.provider.regions.node import (
 )
 from rucket_platform.provider.removal.node_removal import decommission_node
 from rucket_platform.provider.removal.region_removal import is_declared_lost
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, client_url, join_address
 from rucket_platform.substrates.certificate_files import certificate_of
@@ -50,7 +50,7 @@ _CONNECTION_TIMEOUT_S = 2.0
 _logger = logging.getLogger(__name__)
 
 
-class HostNodeKind:
+class HostNodeKind(ResourceKind):
     """Manages a node on a host. The input `hosts` maps every node of the region to its host."""
 
     token = "rucket:platform:HostNode"
@@ -69,11 +69,6 @@ class HostNodeKind:
         self, nodes: HostNodes, may_start_empty: Callable[[str], bool] = is_declared_lost
     ) -> None:
         self._nodes, self._may_start_empty = nodes, may_start_empty
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""

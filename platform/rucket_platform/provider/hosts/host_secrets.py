@@ -42,7 +42,7 @@ from rucket_platform.provider.removal.region_removal_pods import (
     recorded_release,
 )
 from rucket_platform.provider.removal.replication_shutdown import REGIONS
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.topology import MEMBER_COUNT_MIN
@@ -58,7 +58,7 @@ _SHARED = ("shared_access_key_id", "shared_secret_access_key")
 _PERSISTED_KEYS = ("access_key_id", "secret_access_key", "secret")
 
 
-class HostSecretsKind:
+class HostSecretsKind(ResourceKind):
     """Manages the secrets shared by the nodes of a region or by the regions of a deployment.
 
     `section` selects the scope, `cluster` or `geo`. Each element of `nodes` has `host`, `region`
@@ -74,15 +74,9 @@ class HostSecretsKind:
         **dict.fromkeys(("stack", "section", "nodes"), True),
         **dict.fromkeys((*_GIVEN, *_SHARED, "pods", REGIONS, REPLACED_PAIR), False),
     }
-    desired: Mapping[str, Any] = {}
 
     def __init__(self, releases: HelmReleases) -> None:
         self._releases = releases
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update all changed properties in place."""

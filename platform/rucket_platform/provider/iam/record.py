@@ -6,13 +6,19 @@ were made by hand. A stack never changes or deletes a record that it did not cre
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
@@ -42,7 +48,7 @@ def unmanaged_error(title: str, name: str) -> ResourceRefused:
     )
 
 
-class IamRecordKind(ABC):
+class IamRecordKind(ResourceKind):
     """IAM records of one type, in the region that the provider instance is bound to.
 
     Attributes:
@@ -51,21 +57,12 @@ class IamRecordKind(ABC):
         name_field: The field that holds the name in IAM responses.
     """
 
-    token: str
-    inputs: Mapping[str, bool]
     title: str
     key: str
     name_field: str
-    secrets: frozenset[str] = frozenset()
-    desired: Mapping[str, object] = {}
 
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the record if its name changes, and update everything else in place."""

@@ -24,7 +24,13 @@ from rucket_platform.provider.known_keys import (
     surplus_keys,
 )
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    ReadResult,
+    ResourceKind,
+    changed,
+    require_connection,
+)
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
@@ -36,7 +42,7 @@ if TYPE_CHECKING:
 _OPTIONAL = ("policies", "boundary", "tags")
 
 
-class IamUserKind:
+class IamUserKind(ResourceKind):
     """IAM users in the region that the provider instance is bound to."""
 
     token = "rucket:platform:IamUser"
@@ -48,7 +54,6 @@ class IamUserKind:
         "layouts": False,
         **dict.fromkeys(_OPTIONAL, False),
     }
-    desired: Mapping[str, object] = {}
 
     def __init__(
         self,
@@ -56,11 +61,6 @@ class IamUserKind:
         saved_keys: Callable[[Properties], list[dict[str, str]]] = lambda _: [],
     ) -> None:
         self._connection, self._saved_keys = connection, saved_keys
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the user if its name changes, and update everything else in place."""

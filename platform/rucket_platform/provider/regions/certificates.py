@@ -20,7 +20,7 @@ from rucket_platform.provider.regions.certificate_authority import (
     needs_renewal,
     renew_ca,
 )
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -29,7 +29,7 @@ _GIVEN = ("given_certificate", "given_key", "given_authority")
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 
 
-class CertificatesKind:
+class CertificatesKind(ResourceKind):
     """Issues and renews the certificates of a deployment.
 
     The input `names` lists each node's DNS names and IP addresses, and `more_names` lists those

@@ -28,7 +28,7 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.removal.region_removal import LOST_REGIONS, is_declared_lost
 from rucket_platform.provider.removal.replication_shutdown import REGIONS
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval
 
@@ -52,7 +52,7 @@ credentials from shared credentials that the stack file has since replaced.
 """
 
 
-class CredentialsKind:
+class CredentialsKind(ResourceKind):
     """Manages the root credentials of a region.
 
     Args:

@@ -19,7 +19,13 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.restart_lock import RestartLock
-from rucket_platform.provider.resource_kind import Effect, PartialCreateError, ReadResult, changed
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    PartialCreateError,
+    ReadResult,
+    ResourceKind,
+    changed,
+)
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
 
@@ -34,7 +40,7 @@ _IN_PLACE = ("values", "endpoint", "start_timeout_s", "image", "chart")
 _logger = logging.getLogger(__name__)
 
 
-class HelmReleaseKind:
+class HelmReleaseKind(ResourceKind):
     """Manages the Helm release of a region."""
 
     token = "rucket:platform:HelmRelease"
@@ -48,11 +54,6 @@ class HelmReleaseKind:
     def __init__(self, releases: HelmReleases, restarts: RestartLock | None = None) -> None:
         self._releases = releases
         self._restarts = restarts or RestartLock()
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they are validated by the topology checks and the chart."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state.

@@ -19,7 +19,7 @@ from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.regions.credentials import stored_sealing_key
 from rucket_platform.provider.removal.node_removal import decommission_local_node
 from rucket_platform.provider.removal.region_removal import is_declared_lost
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, join_address
@@ -60,7 +60,7 @@ _IN_PLACE = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_p
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 
 
-class NodeKind:
+class NodeKind(ResourceKind):
     """Manages nodes that run as local processes or containers.
 
     Args:

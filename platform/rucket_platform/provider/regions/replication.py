@@ -38,7 +38,7 @@ from rucket_platform.provider.removal.region_removal_pods import (
     RemovedKubernetesRegion,
     recorded_release,
 )
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.substrates.failed_starts import has_failed_first_start
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval
@@ -54,7 +54,7 @@ _PERSISTED_KEYS = ("access_key_id", "secret_access_key", "geo_secret")
 _SECRET_BYTES = 32
 
 
-class ReplicationKind:
+class ReplicationKind(ResourceKind):
     """Manages the secrets shared by all regions of a deployment.
 
     Each element of `regions` is `NAME=S3_REGION`. `pods` maps the name of each Kubernetes region to
@@ -80,11 +80,6 @@ class ReplicationKind:
     ) -> None:
         self._nodes, self._releases = nodes, releases
         self._read_chart_secret = read_chart_secret
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update in place, but replace the resource if the directory of local regions changes."""

@@ -33,11 +33,6 @@ class CanaryKind(ServiceKind[CanaryPlan, NodeStatus]):
     def __init__(self) -> None:
         super().__init__(ServiceDispatcher(CanaryProcesses(), HostCanaries()))
 
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
-
     def plan(self, values: Mapping[str, Any]) -> CanaryPlan:
         """Build a plan from inputs or from recorded state."""
         return CanaryPlan(

@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
-from rucket_platform.provider.resource_kind import Effect, PartialCreateError, ReadResult, changed
+from rucket_platform.provider.resource_kind import (
+    Effect,
+    PartialCreateError,
+    ReadResult,
+    ResourceKind,
+    changed,
+)
 from rucket_platform.substrates.canary_pod import apply_canary, observe_canary, remove_canary
 from rucket_platform.substrates.helm_releases import ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
@@ -19,7 +25,7 @@ _REPLACING = ("region", "namespace", "context")
 _IN_PLACE = ("config", "chart_values", "chart", "start_timeout_s")
 
 
-class CanaryPodKind:
+class CanaryPodKind(ResourceKind):
     """Manages the canary's objects in Kubernetes."""
 
     token = "rucket:platform:CanaryPod"
@@ -27,20 +33,10 @@ class CanaryPodKind:
     inputs: Mapping[str, bool] = {key: key != "context" for key in (*_REPLACING, *_IN_PLACE)}
     desired: Mapping[str, str] = {"status": NodeStatus.RUNNING.value}
 
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they are validated by the topology checks and the chart."""
-        del inputs
-        return {}
-
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""
         effects = dict.fromkeys(changed((*_IN_PLACE, "status"), state, inputs), Effect.UPDATE)
         return effects | dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
-
-    def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state, which equals the inputs."""
-        del state
-        return dict(inputs)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Apply the objects. They are recorded even after a failure, so `down` removes them."""

@@ -7,12 +7,12 @@ any other change causes a restart in place.
 from __future__ import annotations
 
 import logging
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from rucket_platform.errors import HostOff, ResourceRefused
 from rucket_platform.provider.host_properties import location_changes, lost_hosts
-from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class ServiceDispatcher(Generic[_Plan, _View]):
         return self._local if plan.host is None else self._on_hosts
 
 
-class ServiceKind(ABC, Generic[_Plan, _View]):
+class ServiceKind(ResourceKind, Generic[_Plan, _View]):
     """The base class of the resource types for auxiliary services.
 
     Attributes:
@@ -78,7 +78,6 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
     """
 
     compared: tuple[str, ...]
-    secrets: frozenset[str] = frozenset()
     desired: Mapping[str, Any] = {"status": NodeStatus.RUNNING.value}
 
     def __init__(self, services: Services[_Plan, _View]) -> None:
@@ -91,11 +90,6 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
     @abstractmethod
     def state(self, inputs: Properties, observation: _View) -> Properties:
         """Build the state from the inputs and the service's observed status."""
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, because they were already validated as part of the topology."""
-        del inputs
-        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""

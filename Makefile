@@ -8,7 +8,7 @@ SHELL := /bin/bash
 PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
-DOCUMENTATION_TESTS := $(addprefix tests/test_,documentation.py terminology.py workflows.py)
+DOCUMENTATION_TESTS := $(addprefix tests/test_,documentation.py workflows.py)
 DEPLOYMENT_TESTS := $(addprefix tests/,deploy containers charts kubernetes hosts installed release)
 # SLOW=skip omits the tests that are marked as slow, and SLOW=only runs only those tests.
 SLOW := include

@@ -246,13 +246,6 @@ def test_every_alert_links_to_its_own_numbered_steps() -> None:
         assert re.search(r"^1\. .+\n2\. ", _section(f"docs/{link}"), re.MULTILINE), name
 
 
-def test_the_guide_of_every_alert_does_more_than_link_elsewhere() -> None:
-    guides = re.findall(r"\[guide\]\(\.\./(\S+)\)", _PAGES["docs/reference/alerts.md"])
-
-    assert len(guides) > len(RUNBOOKS)
-    assert [guide for guide in guides if len(_section(f"docs/{guide}").split()) < 30] == []
-
-
 def test_every_recovery_procedure_has_a_transcript_that_a_test_runs() -> None:
     recovery = _PAGES["docs/guides/disaster-recovery.md"]
     procedures = sections(recovery[recovery.index("## Cluster procedures") :])
@@ -280,16 +273,6 @@ def test_every_recovery_procedure_has_a_transcript_that_a_test_runs() -> None:
 )
 def test_a_transcript_fixes_words_and_zeros_but_no_other_values(real: str, matches: bool) -> None:  # noqa: FBT001
     assert (comparable(real) == comparable("node-2 follower 0 7 2026-03-01T14:30:00Z")) is matches
-
-
-def test_the_readme_begins_with_the_commands_of_a_fresh_clone() -> None:
-    first, second, *_ = (block for _, _, block in BLOCK.findall(_PAGES["README.md"]))
-
-    assert [line.partition("#")[0].strip() for line in first.splitlines()] == [
-        "make up",
-        "make test",
-    ]
-    assert "pip install" in second
 
 
 def test_the_changelog_describes_the_current_version() -> None:

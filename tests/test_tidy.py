@@ -9,13 +9,7 @@ from pathlib import Path
 
 _ROOT = Path(__file__).parent.parent
 _FORBIDDEN_NAMES = {"utils", "helpers", "common", "manager", "misc", "core"}
-# These modules are imported from outside: the command line, and aliases for released names.
-_ENTRY_POINTS = {
-    "rucket.cli.main",
-    "rucket.cluster.fitting",
-    "rucket.daemon.cycle_collection",
-    "rucket.jobs.bucket_replication.logged_changes",
-}
+_ENTRY_POINTS = {"rucket.cli.main"}
 
 
 def _tracked(pattern: str) -> list[Path]:

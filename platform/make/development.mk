@@ -47,7 +47,7 @@ chart-files: .venv/installed ## Update the chart's copies of the alerts and dash
 	printf '%s\n' "$$made" > $$manifest
 
 .PHONY: docs
-docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings, metrics and terms
+docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings and metrics
 	@$(PYTEST) $(DOCUMENTATION_TESTS)
 
 .PHONY: docs-pages

@@ -32,7 +32,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.model.rotating_key import accepted_keys, sealing_key_id
+from rucket.model.rotating_key import accepted_keys
 from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
@@ -144,11 +144,6 @@ def open_target(
     )
     s3_location = S3Location(bucket, f"{prefix}/" if prefix else "")
     return S3BackupTarget(peer, s3_location, SystemThreads(), SystemRandom(), time.sleep)
-
-
-def store_id_of(sealing_key: bytes) -> str:
-    """Returns the ID that identifies a store in its backups. The ID is the same on all nodes."""
-    return sealing_key_id(sealing_key)
 
 
 async def back_up_cluster(

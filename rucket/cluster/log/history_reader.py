@@ -16,13 +16,11 @@ from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPosition
 from rucket.model.messages.replica_messages import LOG_SIZE_BYTES_MAX
 from rucket.ports.log import LogReader
 from rucket.state.rows import applied_position
-from rucket.store.wal.tail import LogTail
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.cluster.members import Members
-    from rucket.ports.disk import Disk
     from rucket.ports.log import LogEntry
     from rucket.store.log_cursors import ClosableIndex
 
@@ -70,13 +68,6 @@ class ClusterLogReader(LogReader):
     @override
     def close(self) -> None:
         self._local.close()
-
-
-def read_for_peers(
-    disk: Disk, directory: str, open_index: Callable[[], ClosableIndex], after: int
-) -> Sequence[LogEntry]:
-    """Calls `read_log_for_peers` with the WAL in `directory`."""
-    return read_log_for_peers(lambda: LogTail(disk, directory), open_index, after)
 
 
 def read_log_for_peers(

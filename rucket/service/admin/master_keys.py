@@ -79,11 +79,6 @@ async def list_master_keys(context: ServiceContext) -> MasterKeyReport:
     return MasterKeyReport(tuple(keys), waiting_for)
 
 
-async def is_key_unused(context: ServiceContext, key_id: bytes) -> bool:
-    """Returns whether a key can be removed from all nodes. Raises like `list_master_keys`."""
-    return await confirmed_state(context, key_id) is KeyState.UNUSED
-
-
 async def confirmed_state(context: ServiceContext, key_id: bytes) -> KeyState:
     """Returns the current and durable state of a key. Raises like `list_master_keys`."""
     if context.cluster is not None:

@@ -42,7 +42,6 @@ class BucketRules:
         self._imported_hlc = imported_hlc
         enabled = [span for span in stored.span if span.rule.status == "Enabled"]
         self.targets = frozenset(span.rule.destination.parsed_bucket.target for span in enabled)
-        self.takes_existing = any(span.rule.replicates_existing for span in enabled)
         self.delegation = stored.delegation
         self._enabled = enabled
         self._by_prefix: dict[str, list[RuleSpan]] = {}

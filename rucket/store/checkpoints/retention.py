@@ -147,11 +147,6 @@ class CheckpointManager:
         self._index = index
         self._pace = pace
 
-    def newest_position(self) -> int:
-        """Returns the position of the newest checkpoint, or 0 if there is none."""
-        checkpoints = list_checkpoints(self._disk, self._directory)
-        return checkpoints[-1].position if checkpoints else 0
-
     def take(self) -> CheckpointFile:
         """Creates a durable checkpoint, then removes the checkpoints that are no longer needed.
 

@@ -16,7 +16,7 @@ from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.gc_watermark import node_watermark
-from rucket.cluster.log.history_reader import read_for_peers
+from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
@@ -41,6 +41,7 @@ from rucket.store.index.prefetching import RowPrefetcher
 from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
+from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.wire.internode.link_server import LinkService
 from tests.simulation.cluster.limits import OUT_AFTER_S
@@ -342,7 +343,8 @@ class NodeWorld(World):
         assert served is not None, "it has just answered"
         process, _ = served
         open_index = partial(self.machine.index_file.open, process)
-        return read_for_peers(self._disk(process), LOG_DIRECTORY, open_index, after)
+        disk = self._disk(process)
+        return read_log_for_peers(lambda: LogTail(disk, LOG_DIRECTORY), open_index, after)
 
     def groups(self) -> GroupDigestVerifier:
         """Checks placement groups for another node, in a process that is running."""

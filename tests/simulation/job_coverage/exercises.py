@@ -14,8 +14,9 @@ from rucket.model.records import PlacementChoice
 from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
-from rucket.service.admin.master_keys import is_key_unused
+from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
+from rucket.state.keys.master_keys import KeyState
 from rucket.state.rules.stream_rules import stream_positions
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.cluster import convergence, operations
@@ -132,7 +133,11 @@ async def _old_master_key_is_not_needed(server: Server) -> None:
     server.kill_all()
     await server.do("HEAD /bucket/key")
     with server.onlooker() as context:
-        await server.until(lambda: is_key_unused(context, old_id))
+
+        async def is_unused():
+            return await confirmed_state(context, old_id) is KeyState.UNUSED
+
+        await server.until(is_unused)
     server.configure({"storage": {"encryption": {"previous_keys": []}}})
     server.cut_power()
     assert await server.do("GET /bucket/key") == _BODY

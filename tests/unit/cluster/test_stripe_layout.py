@@ -13,7 +13,6 @@ import pytest
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.erasure import Profile
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
 from rucket.cluster.placement import Policy, Rule
 from rucket.cluster.stripe_layout import StripeLayoutCheck
@@ -167,7 +166,3 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         made.nodes[4].stop()
         made.clients[0][3]._probe()
         assert not fit.is_as_safe(coded, other)
-
-
-def test_the_released_class_name_still_works():
-    assert FitOfBlobs is StripeLayoutCheck

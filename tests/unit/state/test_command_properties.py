@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from rucket.jobs.bucket_replication.logged_changes import PositionNote, logged_change
 from rucket.model.entities import EntityWrite
 from rucket.model.records import BucketState, Content
 from rucket.ports.log import LogEntry
+from rucket.service.bucket_replication.logged_changes import PositionNote, logged_change
 from rucket.state import commands
 from rucket.state.changes import changes_of
 from rucket.state.command_properties import PROPERTIES, FullDisk, properties_of

@@ -85,13 +85,6 @@ class PendingBacklog(NamedTuple):
         return 0 if self.oldest is None else self.oldest.version.hlc
 
 
-def pending_note(change: VersionChange, size_bytes: int, reason: str) -> StreamNote:
-    """Returns the note that makes a stream send a version until the other region confirms it."""
-    assert change.version is not None, "the change identifies a single version"
-    location = change.bucket_id, change.bucket_name, change.key
-    return PendingVersion(*location, change.version, size_bytes, reason).note
-
-
 def is_pending(
     snapshot: Snapshot, stream: str, bucket_id: int, key: str, version: VersionName
 ) -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.log.history_reader import ClusterLogReader, read_for_peers
+from rucket.cluster.log.history_reader import ClusterLogReader, read_log_for_peers
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.records import ClusterNode
@@ -60,7 +60,9 @@ def _log_of_newcomer(cluster: Cluster, data_dir: Path) -> ClusterLogReader:
 def _has_all(cluster: Cluster, number: int, data_dir: Path) -> None:
     open_index = partial(SqliteIndexReader, str(data_dir / "index/index.db"))
     log = str(data_dir / "wal")
-    cluster.nodes[number].read_log = partial(read_for_peers, OsDisk(), log, open_index)
+    cluster.nodes[number].read_log = partial(
+        read_log_for_peers, partial(LogTail, OsDisk(), log), open_index
+    )
 
 
 def test_a_node_reads_what_came_before_it_from_others(cluster: Cluster, data_dir: Path) -> None:

@@ -19,7 +19,7 @@ from rucket.observe.metrics.job_metrics import RotationMetrics
 from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.index import Table
 from rucket.service.active_key import with_active_key
-from rucket.service.admin.master_keys import is_key_unused, list_master_keys
+from rucket.service.admin.master_keys import confirmed_state, list_master_keys
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes
 from rucket.service.geo.recovery.old_state import OldStateGuard
@@ -342,7 +342,7 @@ def test_a_corrupt_row_leaves_the_usage_unknown_and_does_not_reach_the_state_mac
         server.finish()
 
     assert isinstance(server.commits.commands[-1], c.DeclareMasterKeys)
-    assert not server.run(is_key_unused(server.gateway, OLD))
+    assert server.run(confirmed_state(server.gateway, OLD)) is not KeyState.UNUSED
 
 
 def test_counters_that_include_lost_rows_are_rebuilt():

@@ -17,7 +17,7 @@ from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import Content, Retention
 from rucket.policy.requester import Requester
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.pending import pending_note
+from rucket.service.geo.progress.pending import PendingVersion
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.requests.global_writes import GlobalWrites
 from rucket.service.geo.requests.region_commits import RegionCommits
@@ -180,7 +180,8 @@ async def test_a_grant_waits_for_a_full_sync_and_for_pending_versions(sites):
     await link.deliver()
     assert not us.allows("secret")
     change = VersionChange(1, "bucket", "secret", name_of(eu.version("secret")))
-    pending = pending_note(change, 1, "unreadable")
+    location = change.bucket_id, change.bucket_name, change.key
+    pending = PendingVersion(*location, change.version, 1, "unreadable").note
     await link.note(FULL_SYNC.deletion(), pending)
     await link.run_lane()
     assert not us.allows("secret")

@@ -50,7 +50,7 @@ needed because placement never chooses a node that is leaving the cluster. Any b
 node writes in the meantime are moved later.
 """
 
-_CACHED_ORIGINS_MAX: Final = 4096
+_CACHED_ORIGINS_MAX: Final = 1024  # `server.cache_percent` does not scale this cache.
 _CHECKSUMMED_SIZE_BYTES: Final = 12
 _FILE_TOKEN_SIZE_BYTES: Final = 10
 _CODED_TOKEN_SIZE_BYTES: Final = 8

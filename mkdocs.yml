@@ -7,9 +7,11 @@ exclude_docs: |
   /examples/
   /generators/
   /site_hooks.py
+  /site_redirects.py
   __pycache__/
 hooks:
   - docs/site_hooks.py
+  - docs/site_redirects.py
 
 validation:
   anchors: warn
@@ -154,18 +156,10 @@ nav:
           - internals/releasing.md
       - Project:
           - CHANGELOG.md
+          - moved-pages.md
           - SECURITY.md
           - GOVERNANCE.md
           - CODE_OF_CONDUCT.md
 
-# Except for the decisions, these pages only redirect.
 not_in_nav: |
   /internals/decisions/0*.md
-  /operations/
-  /*.md
-  /guides/iam.md
-  /guides/protections.md
-  /guides/s3-model.md
-  /guides/sizing.md
-  /guides/stack-changes.md
-  /reference/mc.md

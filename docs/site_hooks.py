@@ -17,14 +17,6 @@ _PROJECT_PAGES = (
     "CODE_OF_CONDUCT.md",
 )
 _RELATIVE_LINK = re.compile(r"\[([^\[\]]+)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)")
-_MOVED = "This page has moved to "
-_REDIRECT = """
-<script>
-const target = new URL(document.querySelector("article p a").href);
-target.hash = location.hash || target.hash;
-location.replace(target);
-</script>
-"""
 
 
 def on_files(files, config):
@@ -39,12 +31,7 @@ def on_page_markdown(markdown, page, config, files):
 
     A link to a source file points to `repo_url`, or becomes plain text if that is not set. A broken
     link is left unchanged, so that MkDocs reports it.
-
-    A moved page becomes a redirect, because the alerts and messages of earlier releases link to it.
     """
-    if markdown.startswith(_MOVED):
-        page.meta["search"] = {"exclude": True}
-        return markdown + _REDIRECT
     source = page.file.src_uri
     site_directory = posixpath.dirname(source) or "."
     directory = "" if source in _PROJECT_PAGES else posixpath.join("docs", site_directory)

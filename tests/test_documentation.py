@@ -5,19 +5,20 @@ Whoever renames one of them sees here which pages tell of it.
 
 from __future__ import annotations
 
-import posixpath
 import re
 import subprocess
 import tomllib
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urljoin
 
 import pytest
 import typer
 import yaml
 from typer.core import TyperGroup
 
+from docs import site_redirects
 from docs.generators import metrics_page, reference_pages, settings_page
 from loadtests.thresholds import read_thresholds
 from loadtests.workload_file import load_workload
@@ -93,14 +94,14 @@ def test_files_that_pages_name_exist() -> None:
 
 
 def test_pages_that_the_source_names_exist() -> None:
-    """Comments, messages and the settings of tools name current pages and headings, not stubs."""
+    """Comments, messages and the settings of tools name current pages and headings."""
     sources = _tracked("*.py", "*.toml", "*.yaml", "Makefile", "*.mk", ".ci/run", "*Dockerfile")
 
     assert [
         (source, page, anchor)
         for source, text in sources.items()
         for page, anchor in re.findall(r"(?<![\w./])(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)
-        if not _exists(page, anchor) or _moved_to(page)
+        if not _exists(page, anchor)
     ] == []
 
 
@@ -108,23 +109,36 @@ def _exists(page: str, anchor: str) -> bool:
     return page in _PAGES and (not anchor or anchor in anchors(_PAGES[page]))
 
 
-def _moved_to(page: str) -> str | None:
-    """Returns the page to which a stub redirects, or None if the page is not a stub."""
-    stub = re.match(r"This page has moved to \[.*?\]\(([^)#]+)", _PAGES.get(page, ""))
-    return posixpath.normpath(posixpath.join(posixpath.dirname(page), stub[1])) if stub else None
+def _released_links() -> list[tuple[str, str]]:
+    """Returns the page, relative to `docs/`, and the anchor of each link in a released message."""
+    links = (_ROOT / "tests/released_links.txt").read_text().split()
+    return [link.removeprefix("docs/").partition("#")[::2] for link in links]
 
 
-def test_links_in_released_messages_and_alerts_still_resolve() -> None:
-    """A moved page needs a stub, and a renamed heading needs an `<a id>` with its old anchor."""
-    broken = []
-    for link in (_ROOT / "tests/released_links.txt").read_text().split():
-        page, _, anchor = link.partition("#")
-        while target := _moved_to(page):
-            page = target
-        if not _exists(page, anchor):
-            broken.append(link)
+def test_links_in_released_messages_and_alerts_resolve_in_the_repository() -> None:
+    """A moved page needs a row in docs/moved-pages.md, and a renamed heading needs an `<a id>`."""
+    moved = {old: link.partition("#")[0] for old, link in site_redirects.moved_pages().items()}
 
-    assert not broken, "\n".join(broken)
+    assert [old for old in moved if f"docs/{old}" in _PAGES] == []
+    assert [
+        (page, anchor)
+        for page, anchor in _released_links()
+        if not _exists(f"docs/{moved.get(page, page)}", anchor)
+    ] == []
+
+
+def test_the_site_redirects_every_form_of_a_released_link(tmp_path: Path) -> None:
+    site_redirects.on_post_build({"site_dir": tmp_path})
+    moved = site_redirects.moved_pages()
+
+    for page in {page for page, _ in _released_links()} | moved.keys():
+        former_addresses = [page.removesuffix(".md")] if page in moved else []
+        for address in (page, f"docs/{page}", *former_addresses):
+            (url,) = re.findall(r'href="(.*?)"', (tmp_path / address / "index.html").read_text())
+
+            expected = moved.get(page, page).replace(".md", "/")
+            assert urljoin(f"/manual/{address}/", url) == f"/manual/{expected}"
+    assert not (tmp_path / "guides/jobs/index.html").exists()  # No redirect replaces a page.
 
 
 def test_commands_that_pages_name_exist() -> None:

@@ -185,11 +185,21 @@ def test_fixtures_that_start_earlier_cannot_reach_another_store(tmp_path, rucket
     assert [one["Key"] for one in s3.list_objects_v2(Bucket=name).get("Contents", ())] == protected
 
 
+DECORATED_FUNCTION = """
+import boto3
+from rucket_platform.fixtures.mock import mock_s3
+
+@mock_s3
+def test_the_store_starts_empty():
+    assert boto3.client("s3").list_buckets()["Buckets"] == []
+"""
+
+
 @pytest.mark.slow
 def test_the_examples_for_moto_users_pass_with_pytest_and_unittest(tmp_path):
     variables = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.devnull}
     (tmp_path / "test_clock.py").write_text(*examples(GUIDE, "advance_clock"))
-    (tmp_path / "test_readme.py").write_text(*examples("README.md", "mock_s3"))
+    (tmp_path / "test_function.py").write_text(DECORATED_FUNCTION)
     (tmp_path / "conftest.py").write_text(*examples(GUIDE, "def rucket_allowed_endpoints"))
 
     run_pytest(tmp_path, *examples(GUIDE, "unittest.TestCase"), "3 passed", variables=variables)

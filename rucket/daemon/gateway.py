@@ -28,6 +28,7 @@ from rucket.daemon.wiring.build import (
 )
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.daemon.wiring.listeners import malformed_request_response
+from rucket.daemon.wiring.rate_limits import build_shared_limits
 from rucket.devices.node_devices import watch_devices
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
@@ -110,6 +111,7 @@ async def main(
         recorder if tracing is None else tracing.observe(recorder),
         audit=audit,
         is_cpu_bound=CpuDemand(parts.context.clock).is_cpu_bound,
+        shared_limits=build_shared_limits(row_versions, parts.context.clock),
     )
     application: Application = s3_application
     if tracing is not None:

@@ -30,6 +30,7 @@ from rucket.daemon.child import ChildSpec
 from rucket.daemon.handshake import FINAL_EXIT_CODES
 from rucket.daemon.process import ChildProcess, prepare_children
 from rucket.daemon.process_slot import ProcessSlot, describe_exit
+from rucket.daemon.shared_limits import shared_token_buckets
 from rucket.daemon.shutdown import Shutdown
 from rucket.daemon.subsystems import configured_modules
 from rucket.daemon.supervision import Supervision, track_activity
@@ -100,6 +101,7 @@ class Supervisor(Supervision[ProcessSlot]):
     def _prepare(self, stack: ExitStack) -> None:
         empty_metric_directory(self._metrics_directory)
         stack.enter_context(track_activity(self._settings, self._forks))
+        shared_token_buckets()
         prepare_children(self._modules)
 
     @override

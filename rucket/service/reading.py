@@ -30,7 +30,7 @@ from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable
 
     from rucket.model.records import Content
     from rucket.ports.blob_streams import BlobStreams
@@ -163,8 +163,12 @@ async def scan_content(
     span: ByteSpan,
     consume: Callable[[Piece], None],
     opener: ContentOpener | None = None,
+    pace: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Reads `span` and passes the pieces to `consume` in order, in a worker thread.
+
+    Args:
+        pace: Is awaited after each piece of a blob.
 
     Raises:
         FileNotFoundError: A blob is missing, possibly because the snapshot is stale.
@@ -181,6 +185,8 @@ async def scan_content(
                 tasks, "scan blob", cursor.device, lambda: consume(cursor.next_piece())
             )
             await work.result()
+            if pace is not None:
+                await pace()
     except BaseException:
         if work is not None:
             tasks.spawn(_close_after(tasks, cursor, work), "close blob")

@@ -47,6 +47,7 @@ from rucket.service.geo.requests.setting_changes import one_change
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
+from rucket.service.limits.rate_limiter import RateLimiter
 from rucket.service.minority_reads import may_read_without_majority
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
@@ -81,6 +82,7 @@ from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_r
 from rucket.wire.s3.early_headers import early_headers
 from rucket.wire.s3.event_listening import LISTEN_OPERATION, listen
 from rucket.wire.s3.exchange import Exchange, close_chunks
+from rucket.wire.s3.metering import COPY_SOURCE, Metering, pace_response
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
 from rucket.wire.s3.objects.leading_slashes import SOURCE_HEADERS, resolve_request
 from rucket.wire.s3.objects.object_request import prefetch_rows, with_resolved_version
@@ -117,7 +119,9 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.ports.asgi import Receive, Scope, Send, WaitingRead
     from rucket.ports.index import RecordingReader
-    from rucket.service.context import GatewayContext
+    from rucket.service.context import GatewayContext, ServiceContext
+    from rucket.service.limits.rate_limiter import SharedLimits
+    from rucket.service.limits.request_meter import RequestMeter
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit
@@ -147,6 +151,7 @@ def make_app(
     keepalive_interval_s: float = KEEPALIVE_INTERVAL_S,
     audit: RequestAudit | None = None,
     is_cpu_bound: Callable[[], bool] | None = None,
+    shared_limits: SharedLimits | None = None,
 ) -> S3Application:
     """Builds the ASGI application.
 
@@ -154,9 +159,15 @@ def make_app(
         keepalive_interval_s: the keepalive interval during a slow copy or multipart completion.
         audit: None if the audit log is off.
         is_cpu_bound: see `AdmissionQueue`.
+        shared_limits: see `RateLimiter`.
     """
     return S3Application(
-        context, observer or QuietObserver(), keepalive_interval_s, audit, is_cpu_bound
+        context,
+        observer or QuietObserver(),
+        keepalive_interval_s,
+        audit,
+        is_cpu_bound,
+        shared_limits,
     )
 
 
@@ -174,6 +185,7 @@ class S3Application:
         keepalive_interval_s: float,
         audit: RequestAudit | None,
         is_cpu_bound: Callable[[], bool] | None,
+        shared_limits: SharedLimits | None = None,
     ) -> None:
         self._audit = audit
         self._context = context
@@ -186,6 +198,8 @@ class S3Application:
         self._queue = AdmissionQueue(
             context.tasks, context.clock, context.settings.requests_in_flight_max, is_cpu_bound
         )
+        self._limiter = RateLimiter(context, shared_limits)
+        self._metering = Metering(self._limiter, self._queue)
         self._contended = ContendedAdmission(context, self._queue)
         self.early_refusals = (
             UploadRefusals(context, self._contended, observer) if audit is None else None
@@ -227,6 +241,10 @@ class S3Application:
                 )
             await self._respond(exchange, response)
         finally:
+            if exchange.meter is not None:
+                exchange.meter.close()
+                # A limit's delay must not look like a slow server to alerts and background jobs.
+                exchange.started_s += exchange.meter.waited_s
             if exchange.ticket is not None:
                 self._queue.leave(exchange.ticket)
             if exchange.memory is not None:
@@ -292,6 +310,8 @@ class S3Application:
     async def _respond(self, exchange: Exchange, response: S3Response) -> None:
         exchange.turnaround_s = self._context.clock.monotonic_s() - exchange.started_s
         try:
+            if exchange.meter is not None:
+                await self._apply_limits_to_response(exchange, exchange.meter, response)
             if exchange.method == "HEAD" and not isinstance(
                 response.body, bytes | bytearray | memoryview
             ):
@@ -305,6 +325,16 @@ class S3Application:
             exchange.error_code = InternalError.code
             self._observer.crashed(exchange.request_id, exchange.operation, error)
             release_frames(error)
+
+    async def _apply_limits_to_response(
+        self, exchange: Exchange, meter: RequestMeter, response: S3Response
+    ) -> None:
+        exchange.turnaround_s = max(exchange.turnaround_s - meter.waited_s, 0.0)
+        exchange.incoming.pace = None  # A body that is only drained uses no allowance.
+        if meter.is_refused:
+            exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
+        elif exchange.operation != LISTEN_OPERATION:
+            await pace_response(exchange, meter, response)
 
     async def _dispatch(self, exchange: Exchange) -> S3Response:
         host_bucket = self._bucket_of_host(exchange)
@@ -404,14 +434,18 @@ class S3Application:
         exchange.bucket = target.bucket
         self._gate.require_open()
         context = self._context
+        self._metering.admit(exchange, ANONYMOUS, {}, WEBSITE_OPERATION)
         request = self._request(
             exchange, target, NO_PARAMETERS, exchange.headers, ANONYMOUS, NO_BODY
         )
         try:
-            return await serve_page(request, context, exchange.raw_query.decode(errors="replace"))
+            page = await serve_page(request, context, exchange.raw_query.decode(errors="replace"))
         except S3Error as error:
             exchange.error_code = error.code
             return await serve_error(request, context, error, self._host_id)
+        if exchange.meter is not None:  # A redirect needs no authorization.
+            exchange.meter.authorized(target.bucket)
+        return page
 
     async def _put(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Executes a PUT to an object, without a read barrier if possible (`PutGuard`)."""
@@ -425,6 +459,8 @@ class S3Application:
             ):
                 try:
                     return await self._serve_s3_operation(exchange, target, guard)
+                except SlowDown:
+                    raise  # A barrier would only add load.
                 except S3Error:
                     if guard.is_accepted:
                         raise
@@ -466,7 +502,8 @@ class S3Application:
             # especially after a failed HEAD, which has no body.
             exchange.bucket_region = self._region
         self._gate.require_open()
-        context, method = self._context, exchange.method
+        context: ServiceContext = self._context
+        method = exchange.method
         headers: Mapping[str, str] = exchange.headers
         query = parse_query(exchange.raw_query) if exchange.raw_query else NO_PARAMETERS
         if query and target.key is None and method != PREFLIGHT:
@@ -481,10 +518,9 @@ class S3Application:
             epoch = put_guard.epoch if put_guard else context.index.read(authorization_epoch)
         authenticated = authenticate(context, signed, exchange.received_ms, exchange.host_bucket)
         exchange.access_key_id = authenticated.access_key_id
+        requester = authenticated.requester
         if exchange.ticket is not None:
-            self._queue.identify(exchange.ticket, authenticated.requester.share_name)
-            if method == "PUT" and has_large_body(headers):
-                await self._queue.await_upload_turn(exchange.ticket)
+            self._queue.identify(exchange.ticket, requester.share_name)
         if authenticated.access_key_id:
             exchange.requester_id = authenticated.requester.logged_name
         if signed.raw_query:
@@ -493,6 +529,19 @@ class S3Application:
                 return await self._listen(exchange, target, query, authenticated.requester)
         route = find_route(method, target, query, headers)
         exchange.operation = route.name
+        limiter = self._limiter
+        if (
+            limiter.epoch_mark[0] != limiter.checked_mark
+            or (target.bucket, requester.share_name, requester.canonical_id)
+            not in limiter.unlimited
+            or COPY_SOURCE in headers
+            or route.name == "PostObject"
+        ):
+            self._metering.admit(exchange, requester, headers, route.name)
+            if exchange.meter is not None:
+                context = exchange.meter.context_for(context)
+        if method == "PUT" and exchange.ticket is not None and has_large_body(headers):
+            await self._queue.await_upload_turn(exchange.ticket)
         refuse_unsupported_headers(method, route.name, headers)
         if _EXPECTED_OWNER in headers:
             self._check_expected_owner(headers[_EXPECTED_OWNER], target)
@@ -544,6 +593,7 @@ class S3Application:
     ) -> S3Response:
         """Starts an event stream. Streams have their own limit, and do not count as in flight."""
         exchange.operation = LISTEN_OPERATION
+        self._metering.admit(exchange, signer, {}, LISTEN_OPERATION)
         if _EXPECTED_OWNER in exchange.headers:
             self._check_expected_owner(exchange.headers[_EXPECTED_OWNER], target)
         request = self._request(exchange, target, query, exchange.headers, signer, NO_BODY)
@@ -585,6 +635,7 @@ class S3Application:
             put_guard=put_guard,
             region=self._context.settings.region,
             trail=exchange.trail,
+            meter=exchange.meter,
             raw_path=exchange.raw_path.decode("latin-1"),
             scheme=exchange.scheme,
             host=headers.get("host", ""),

@@ -29,6 +29,7 @@ from rucket.daemon.process import tune_memory
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads
+from rucket.daemon.wiring.rate_limits import build_shared_limits
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.asgi import Application, Fallback, ImmediateResponder, Message, Peer, Scope
 from rucket.ports.index import Index
@@ -240,9 +241,13 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
     )
     try:
         assert parts.context.offloading_index is not None
-        client = Client(make_app(parts.context, recorder), parts.context.offloading_index.is_needed)
+        limits = build_shared_limits(row_stamps, parts.context.clock)
+        application = make_app(parts.context, recorder, shared_limits=limits)
+        client = Client(application, parts.context.offloading_index.is_needed)
         # Without RWF_NOWAIT, any disk read would pass five seconds of reads to the application.
-        warm_application = make_app(replace(parts.context, offloading_index=None), recorder)
+        warm_application = make_app(
+            replace(parts.context, offloading_index=None), recorder, shared_limits=limits
+        )
         client.responder = build_immediate_reads(parts, warm_application)
         yield client, parts.context, node.index
     finally:

@@ -27,6 +27,7 @@ from rucket.daemon.machine.node_settings import plan_node, worker_count
 from rucket.daemon.machine.rebuilding import Rebuilding
 from rucket.daemon.machine.stranded_devices import offer_stranded_devices
 from rucket.daemon.machine_board import MachineBoard
+from rucket.daemon.shared_limits import shared_token_buckets
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import DrainBarrier
 from rucket.daemon.supervision import Supervision, track_activity
@@ -96,6 +97,7 @@ class MachineSupervisor(Supervision[Child]):
     def _prepare(self, stack: ExitStack) -> None:
         names = [name for node in self._nodes for name in node.process_names]
         stack.enter_context(track_activity(self._settings, ["supervisor", *names]))
+        shared_token_buckets()  # The limits apply to the whole machine.
         self._wakeups.append(ACTIVITY.descriptors["supervisor"])
 
     @override

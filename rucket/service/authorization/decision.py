@@ -75,7 +75,7 @@ from rucket.service.authorization.key_spellings import restricted_spellings
 from rucket.state.regions.causality import UNKNOWN_TAGS, change_timestamps
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.policy.access_control_list import Grant
@@ -207,9 +207,18 @@ class DecisionTrail:
         extracted: The keys that the request was allowed to store from an archive.
         changed: The keys that a restore or an import has changed, or has failed to change.
         streamed: The first keys whose events a listener has received.
+        on_allowed: Receives the name of each bucket in which the request is allowed an action.
     """
 
-    __slots__ = ("_is_foreign", "_recorded", "changed", "extracted", "streamed", "streamed_count")
+    __slots__ = (
+        "_is_foreign",
+        "_recorded",
+        "changed",
+        "extracted",
+        "on_allowed",
+        "streamed",
+        "streamed_count",
+    )
 
     def __init__(self) -> None:
         self._recorded: tuple[str, str, Decision] | None = None
@@ -218,6 +227,7 @@ class DecisionTrail:
         self.changed: list[ChangedKey] = []
         self.streamed: list[str] = []
         self.streamed_count = 0
+        self.on_allowed: Callable[[str], None] | None = None
 
     def record_streamed(self, keys: Sequence[str]) -> None:
         """Records the keys of events that a listener receives."""
@@ -703,6 +713,8 @@ def record(access: Access, bucket: BucketInfo, decision: Decision) -> None:
         is_foreign = access.requester.canonical_id != bucket.owner_id
         arn = BUCKET_ARN_PREFIX + resource
         access.trail.record(access.action, arn, decision, is_foreign=is_foreign)
+        if decision.is_allowed and access.trail.on_allowed is not None:
+            access.trail.on_allowed(bucket.name)
 
 
 def authorize_account(access: Access, resource: str) -> None:

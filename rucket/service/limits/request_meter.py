@@ -2,8 +2,8 @@
 
 ::
 
-    authenticated ─ admit ─┬─ charge the user and the account ─ authorized ─ charge the bucket ─ pace
-                           └─ SlowDown
+    admit ─┬─ charge the user and the account ─ authorized ─ charge the bucket ─ pace
+           └─ SlowDown
 
 Only `admit` refuses a request. It tests all limits before it charges any, so a refused request uses
 no allowance. The bucket is charged only after authorization, so a stranger cannot use its
@@ -24,12 +24,14 @@ from rucket.service.limits.applicable_limits import (
     WRITE_BYTES,
     WRITE_REQUESTS,
 )
+from rucket.service.limits.limited_memory import with_limited_memory
 from rucket.service.limits.rate_limiter import BURST_S
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.policy.requester import Requester
+    from rucket.service.context import ServiceContext
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
 
@@ -47,7 +49,7 @@ class RequestMeter:
     """The charges of one request, even if the request is attempted twice. `close` must follow.
 
     Args:
-        release_slot: Frees the request's admission slot, because the request has to wait.
+        release_slot: Frees the request's admission slot, because the request waits or is refused.
 
     Attributes:
         is_refused: Whether a limit has refused the request.
@@ -120,6 +122,11 @@ class RequestMeter:
         rates = [each.rate for each in self._limits if each.kind == self._bytes_kind]
         return max(min(rates) // _PIECES_PER_S, 1) if rates else None
 
+    def context_for(self, context: ServiceContext) -> ServiceContext:
+        """Returns the context for the operation, which has less memory if its data is paced."""
+        is_paced = self._bytes_kind == WRITE_BYTES and self.piece_size_bytes is not None
+        return context.singleton(with_limited_memory) if is_paced else context
+
     async def pace_upload(self, size_bytes: int) -> None:
         """Waits until received data is within the limits.
 
@@ -148,7 +155,7 @@ class RequestMeter:
     def close(self) -> None:
         """Ends the request."""
         limiter = self._limiter
-        if self._unpaced_bytes:
+        if self._unpaced_bytes and not self.is_refused:
             for limit in self._limits:
                 if limit.kind == WRITE_BYTES and (self._is_authorized or limit.scope != BUCKET):
                     limiter.take(limit, self._unpaced_bytes, self._clock.monotonic_s())
@@ -191,6 +198,7 @@ class RequestMeter:
 
     def _refusal(self, limit: Limit) -> SlowDown:
         self.is_refused = True
+        self._release_slot()  # Draining the body can take seconds.
         if self._limiter.observer is not None:
             self._limiter.observer.refused(limit.scope, limit.name, limit.kind)
         return SlowDown(

@@ -88,6 +88,14 @@ class ChecksumComputation(Protocol):
         ...
 
 
+class CopyPace(Protocol):
+    """Applies rate limits to the data that a copy moves."""
+
+    async def __call__(self, size_bytes: int, *, is_written: bool) -> None:
+        """Waits until the copy may continue after it has read this much more data."""
+        ...
+
+
 NewChecksum = Callable[[], ChecksumComputation]
 
 
@@ -127,6 +135,8 @@ async def copy_object(
     plan_copy: Callable[[ObjectMetadata], CopyPlan],
     condition: WriteCondition,
     encryption: ObjectEncryption | None = None,
+    *,
+    pace: CopyPace | None = None,
 ) -> StoredObject:
     """Creates an object from the data of another object. Durable on return.
 
@@ -138,7 +148,7 @@ async def copy_object(
         ConditionalRequestConflict: The source changed during every attempt.
         CorruptionError: The source had to be read and is corrupt.
     """
-    reader = _SourceReader(context, encryption or context.encryption)
+    reader = _SourceReader(context, encryption or context.encryption, pace)
     with context.readers.begin():
         await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
@@ -267,6 +277,7 @@ async def copy_part(
     find_source: FindSource,
     plan: PartPlan,
     encryption: ObjectEncryption | None = None,
+    pace: CopyPace | None = None,
 ) -> StoredObject:
     """Copies a range of an object into a part, replacing any part with the same number.
 
@@ -276,7 +287,7 @@ async def copy_part(
         ConditionalRequestConflict: The source changed during every attempt.
         CorruptionError: The source is corrupt.
     """
-    reader = _SourceReader(context, encryption or context.encryption)
+    reader = _SourceReader(context, encryption or context.encryption, pace)
     with context.readers.begin():
         await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
@@ -368,7 +379,10 @@ class _SourceReader:
     A blob that is still missing on a retry is reported as corruption.
     """
 
-    def __init__(self, context: ServiceContext, encryption: ObjectEncryption) -> None:
+    def __init__(
+        self, context: ServiceContext, encryption: ObjectEncryption, pace: CopyPace | None
+    ) -> None:
+        self._pace = pace
         self.context = context
         self.encryption = encryption
         self._missing_blob_ids: set[bytes] = set()
@@ -383,15 +397,24 @@ class _SourceReader:
         """Feeds the data to `hashers`. Returns False if a blob is missing because the snapshot is
         stale.
         """
+        piece_bytes = 0
+
+        async def pace() -> None:
+            if self._pace is not None:
+                await self._pace(piece_bytes, is_written=False)
 
         def update_hashers(piece: Piece) -> None:
+            nonlocal piece_bytes
+            piece_bytes = len(piece)
             for hasher in hashers:
                 hasher.update(piece)
 
         context = self.context
         opener = self.encryption.opener(source)
         try:
-            await scan_content(context.blobs, context.tasks, content, span, update_hashers, opener)
+            await scan_content(
+                context.blobs, context.tasks, content, span, update_hashers, opener, pace
+            )
         except FileNotFoundError as error:
             self._record_missing(content, error)
             return False
@@ -422,7 +445,8 @@ class _SourceReader:
             raise
         if isinstance(body, ContentStream):
             body.on_damage(partial(report_unreadable, context, content))
-        return StoredPayload(body, span.size_bytes, hashers)
+        pace = None if self._pace is None else partial(self._pace, is_written=True)
+        return StoredPayload(body, span.size_bytes, hashers, pace)
 
     def _record_missing(self, content: Content, error: FileNotFoundError) -> None:
         blob_ids = {extent.blob_id for extent in content.extents}

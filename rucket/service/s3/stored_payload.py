@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rucket.service.reading import ContentStream
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.service.reading import Piece
     from rucket.service.s3.ingest import Hasher
@@ -18,8 +18,13 @@ class StoredPayload:
     """A `Payload` that reads stored object data, and closes the stream when the context exits."""
 
     def __init__(
-        self, body: Piece | ContentStream, size_bytes: int, hashers: Sequence[Hasher]
+        self,
+        body: Piece | ContentStream,
+        size_bytes: int,
+        hashers: Sequence[Hasher],
+        pace: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
+        self._pace = pace
         self._body = body
         self.md5 = hashlib.md5(usedforsecurity=False)
         self._hashers = (self.md5, *hashers)
@@ -35,8 +40,11 @@ class StoredPayload:
     async def read(self) -> Piece:
         """Returns the next piece, or empty bytes at the end."""
         if isinstance(self._body, ContentStream):
-            return await anext(self._body, b"")
-        piece, self._body = self._body, b""
+            piece = await anext(self._body, b"")
+        else:
+            piece, self._body = self._body, b""
+        if self._pace is not None:
+            await self._pace(len(piece))
         return piece
 
     def hashers(self) -> Sequence[Hasher]:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
+    from rucket.service.limits.request_meter import RequestMeter
     from rucket.service.overload.admission_queue import Ticket
     from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.s3.protocol.operation import S3Response
@@ -66,6 +67,7 @@ class Exchange:
             response.
         ticket: set while the request counts as in flight.
         memory: the charge for the request's body, if there is a body.
+        meter: set if a rate limit may apply to the request.
         is_for_control: whether the request is for the S3 Control API.
         is_for_website: whether the request is for a website page instead of the S3 API.
         host_bucket: the bucket in the Host header. Empty for a path-style request.
@@ -75,8 +77,8 @@ class Exchange:
         closes_connection: whether this is the last response on the connection.
         resolved_headers: the headers for the logs, if a source key lost its leading slash.
         form: the parameters of an IAM or STS request.
-        trail: collects the authorization decisions. None unless the audit log is on or the client
-            requests an explanation.
+        trail: collects the authorization decisions. None unless the audit log is on, the client
+            requests an explanation, or the request has a meter.
     """
 
     # Class-level defaults save work, because most requests set only a few of these.
@@ -94,6 +96,7 @@ class Exchange:
     discarded_bytes_max = DISCARDED_BYTES_MAX
     ticket: Ticket | None = None
     memory: MemoryCharge | None = None
+    meter: RequestMeter | None = None
     is_for_control = False
     is_for_website = False
     host_bucket = ""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import S3Error
+from rucket.model.errors import S3Error, SlowDown
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.wire.s3.exchange import close_chunks
 
@@ -41,6 +41,8 @@ class ProvisionalReads:
         if epoch and self._clock.monotonic_s() - self._confirmed_s < BARRIER_INTERVAL_S:
             try:
                 response = await attempt()
+            except SlowDown:
+                raise  # A barrier would only add load.
             except S3Error:
                 await self._read_barrier()
                 if self._index.read(authorization_epoch) == epoch:

@@ -32,6 +32,13 @@ if TYPE_CHECKING:
 _BODY_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
 _READ_METHODS: Final = frozenset({"GET", "HEAD"})
+_FAILED_READS: Final = frozenset(
+    {
+        HTTPStatus.NOT_FOUND,
+        HTTPStatus.PRECONDITION_FAILED,
+        HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE,
+    }
+)
 _CORS_HEADERS: Final = ("access-control-", "vary")
 """The CORS headers that are removed from a forwarded response. This region adds its own CORS
 headers to every response, and browsers reject duplicates.
@@ -102,9 +109,21 @@ async def _forward(
     request = _forwarded_request(exchange, body)
     send = partial(tasks.run_blocking, context.peer_regions[region].forward, request)
     if coordinator is None or not is_watched:
-        return _response(tasks, await send())
-    peer = coordinator.keys.peers[region]
-    return _response(tasks, await peer.wait_while_responsive(send, partial(_close, tasks)))
+        response = await send()
+    else:
+        peer = coordinator.keys.peers[region]
+        response = await peer.wait_while_responsive(send, partial(_close, tasks))
+    if exchange.meter is not None and _shows_authorization(exchange, response.status):
+        exchange.meter.authorized(exchange.bucket)
+    return _response(tasks, response)
+
+
+def _shows_authorization(exchange: Exchange, status: int) -> bool:
+    """Whether a status proves that the other region has allowed the request."""
+    if exchange.operation in {"GetObject", "HeadObject"} and status in _FAILED_READS:
+        return True
+    # DeleteObjects also succeeds if each of its keys is denied.
+    return status < HTTPStatus.BAD_REQUEST and exchange.operation != "DeleteObjects"
 
 
 def _close(tasks: Tasks, response: ForwardedResponse) -> None:
@@ -125,6 +144,8 @@ async def forward_stream(exchange: Exchange, context: ServiceContext, region: st
             context.peer_regions[region].open_stream, _forwarded_request(exchange, b"")
         )
         try:
+            if stream.wants_body and exchange.meter is not None:  # The region has authorized it.
+                exchange.meter.authorized(exchange.bucket)
             while stream.wants_body and not incoming.has_ended:
                 await tasks.run_blocking(stream.write, await incoming.read())
             response = await tasks.run_blocking(stream.finish)

@@ -266,8 +266,16 @@ async def _execute_in_home_region(
         await _refuse_undecided(context, home, bucket, [ref for ref in gone if ref.key in named])
     response = await buffer_response(await forward(exchange, context, home, body.raw))
     if response.status < HTTPStatus.MULTIPLE_CHOICES:
+        if exchange.meter is not None and _has_allowed_key(response):
+            exchange.meter.authorized(bucket.name)
         await _pull(context, home, bucket, refs)
     return response
+
+
+def _has_allowed_key(response: S3Response) -> bool:
+    """Returns whether a buffered response to DeleteObjects shows that a deletion was allowed."""
+    body = response.body
+    return isinstance(body, bytes) and (b"<Deleted>" in body or b"<Error>" not in body)
 
 
 async def _refuse_undecided(

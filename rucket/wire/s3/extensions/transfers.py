@@ -219,7 +219,14 @@ class _Transfer:
 
         condition = WriteCondition(if_none_match=(ANY_ETAG,))
         stored = await copy_object(
-            self._context, find, bucket, self._key, plan_copy, condition, encryption
+            self._context,
+            find,
+            bucket,
+            self._key,
+            plan_copy,
+            condition,
+            encryption,
+            pace=self._read.pace,
         )
         assert stored.name is not None, "a copy has a name"
         return stored.version_id, stored.name

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -44,6 +45,7 @@ class CopySourceRequest:
 
     Attributes:
         headers: the response header with the source's version ID, if its bucket is versioned.
+        pace: applies the rate limits to the data that the copy moves.
 
     Raises:
         InvalidArgument: the request has no valid copy source.
@@ -57,6 +59,8 @@ class CopySourceRequest:
             raise InvalidArgument(ArgumentName=_HEADER, ArgumentValue="")
         self.source: CopySource = parse_copy_source(header)
         self.headers: list[tuple[str, str]] = []
+        meter = request.meter
+        self.pace = None if meter is None else partial(meter.pace_copy, self.source.bucket)
         version_id = self.source.version_id
         action = action_of("GetObject", has_version=version_id is not None)
         key = self.source.key

@@ -150,7 +150,7 @@ async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Res
 
     plan = PartPlan(name, part_number, select, lambda: ComputedChecksum(algorithm))
     encryption = encryption_of_read(request, context)
-    stored = await copy_part(context, source_request.find, plan, encryption)
+    stored = await copy_part(context, source_request.find, plan, encryption, source_request.pace)
     headers = [
         *source_request.headers,
         *encryption_headers(stored.encryption, request, context.settings),

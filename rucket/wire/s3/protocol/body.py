@@ -46,7 +46,7 @@ from rucket.wire.sigv4.chunked_payload import ChunkedPayloadDecoder
 from rucket.wire.sigv4.payload_hash import PayloadKind
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.model.records import Checksum
     from rucket.ports.asgi import Message, Receive
@@ -99,9 +99,11 @@ class IncomingBytes:
 
     Attributes:
         recording: if set, receives a copy of every byte that is read, including any framing.
+        pace: if set, delays each piece, given its size. The delay is not charged to the client.
     """
 
     recording: bytearray | None = None
+    pace: Callable[[int], Awaitable[None]] | None = None
 
     def __init__(
         self,
@@ -152,6 +154,8 @@ class IncomingBytes:
         self.received_bytes += size_bytes
         self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
+        if self.pace is not None:
+            await self.pace(size_bytes)
         return data
 
     async def peek_all(self) -> bytes:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
     from rucket.service.context import ServiceContext
+    from rucket.service.limits.request_meter import RequestMeter
     from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
@@ -96,6 +97,7 @@ class S3Request(msgspec.Struct, frozen=True):
         version: the version that ``versionId`` refers to, once it has been resolved.
         read_condition: if set, supplies the value of every policy condition key. See
             `rucket.wire.s3.isolated_reads`.
+        meter: set if a rate limit may apply to the request.
     """
 
     method: str
@@ -120,6 +122,7 @@ class S3Request(msgspec.Struct, frozen=True):
     owner_accounts: dict[str, str] = msgspec.field(default_factory=dict)
     version: VersionName | None = None
     read_condition: Callable[[ConditionContext, str], Sequence[str] | None] | None = None
+    meter: RequestMeter | None = None
 
 
 class S3Response(msgspec.Struct):

@@ -91,6 +91,7 @@ class Fallback(StrEnum):
     TARGET = auto()
     HEADER = auto()
     ADMISSION = auto()
+    RATE_LIMIT = auto()
     BARRIER = auto()
     CLOCK = auto()
     COLD_PAGE = auto()

@@ -225,7 +225,14 @@ class S3Application:
         if self._audit is not None and self._audit.records_reads:
             return None
         return ImmediateReads(
-            self._context, self._queue, self._observer, index, render_head, has_lease, clock_jump_ms
+            self._context,
+            self._queue,
+            self._limiter,
+            self._observer,
+            index,
+            render_head,
+            has_lease,
+            clock_jump_ms,
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import HeaderPairs, Peer, WaitingRead
     from rucket.ports.index import OffloadingReader, RecordingReader, Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.service.limits.rate_limiter import RateLimiter
     from rucket.service.overload.admission_queue import AdmissionQueue, Ticket
     from rucket.wire.http.request_target import RequestTarget
     from rucket.wire.s3.authentication import Authenticated
@@ -158,6 +159,7 @@ class ImmediateReads:
         self,
         context: ServiceContext,
         queue: AdmissionQueue,
+        limiter: RateLimiter,
         observer: RequestObserver,
         index: RecordingReader,
         render_head: RenderHead,
@@ -166,6 +168,7 @@ class ImmediateReads:
     ) -> None:
         self._context = context
         self._queue = queue
+        self._limiter = limiter
         self._observer = observer
         self._index = index
         self._has_lease = has_lease
@@ -295,6 +298,13 @@ class ImmediateReads:
                 if self._is_index_cold():
                     return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read, raw_query)
+            limiter = self._limiter
+            if (
+                limiter.epoch_mark[0] != limiter.checked_mark
+                or (resolved.bucket, requester.share_name, requester.canonical_id)
+                not in limiter.unlimited
+            ) and not limiter.try_read(resolved.bucket, requester, entry.body_size_bytes):
+                return Fallback.RATE_LIMIT
         except ColdPageError as error:
             return self._wait_for_row(request, error)
         except Exception as error:  # noqa: BLE001 - the application repeats the request

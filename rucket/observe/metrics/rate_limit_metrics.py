@@ -15,10 +15,6 @@ NAMED_LIMITS_MAX: Final = 500
 """The number of limits that a process reports by name. Further limits share `OTHER_NAME`."""
 
 OTHER_NAME: Final = "(other)"
-REFUSED: Final = "rucket_rate_limit_refused_requests_total"
-DELAY: Final = "rucket_rate_limit_delay_seconds_total"
-LAST_REACHED: Final = "rucket_rate_limit_last_reached_timestamp_seconds"
-_LABELS: Final = "scope", "name", "limit"
 
 
 class _Series(NamedTuple):
@@ -33,17 +29,25 @@ class RateLimitMetrics:
     def __init__(self, wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
         self._refused = counter(
-            REFUSED,
+            "rucket_rate_limit_refused_requests_total",
             "Requests that a rate limit of a bucket, user or account refused with SlowDown.",
-            *_LABELS,
+            "scope",
+            "name",
+            "limit",
         )
         self._delay = counter(
-            DELAY, "Time for which a rate limit delayed transfers, in seconds.", *_LABELS
+            "rucket_rate_limit_delay_seconds_total",
+            "Time for which a rate limit delayed transfers, in seconds.",
+            "scope",
+            "name",
+            "limit",
         )
         self._last_reached = gauge(
-            LAST_REACHED,
+            "rucket_rate_limit_last_reached_timestamp_seconds",
             "Unix time at which a rate limit last refused a request or delayed a transfer.",
-            *_LABELS,
+            "scope",
+            "name",
+            "limit",
             mode="max",
         )
         self._series: dict[tuple[str, str, str], _Series] = {}

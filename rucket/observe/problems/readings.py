@@ -9,7 +9,6 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.observe.metrics.rate_limit_metrics import DELAY, LAST_REACHED, REFUSED
 from rucket.ports.monitoring import (
     LATENCY_BOUNDS_S,
     REACHED_LIMITS_MAX,
@@ -74,7 +73,11 @@ class Readings:
         key_of = itemgetter("scope", "name", "limit")
         refused, delay_s, reached_s = (
             {key_of(labels): value for labels, value in self.series(name)}
-            for name in (REFUSED, DELAY, LAST_REACHED)
+            for name in (
+                "rucket_rate_limit_refused_requests_total",
+                "rucket_rate_limit_delay_seconds_total",
+                "rucket_rate_limit_last_reached_timestamp_seconds",
+            )
         )
         newest = sorted(reached_s.items(), key=itemgetter(1), reverse=True)[:REACHED_LIMITS_MAX]
         return tuple(

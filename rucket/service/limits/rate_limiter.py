@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 BURST_S: Final = 1.0
 """A full token bucket holds the allowance for this time."""
 
-_ROUNDING_S: Final = 1e-6
+_ROUNDING_S: Final = 1e-4
 _CACHED_MAX: Final = 16_384
 _PRIVATE_SET_COUNT: Final = 64
 _UNCHECKED: Final = -1

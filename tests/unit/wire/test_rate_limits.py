@@ -1,0 +1,387 @@
+"""Rate limits, as clients see them. The clock moves only when a test or a paced transfer waits."""
+
+import asyncio
+import base64
+import hashlib
+import hmac
+import json
+from collections import Counter, deque
+from dataclasses import replace
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from rucket.daemon.wiring.rate_limits import build_shared_limits
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.rate_limits import RATE_LIMITS, RateLimits
+from rucket.net.http.response_head import render_response_head
+from rucket.ports.asgi import IS_FORWARDED, Fallback, Peer
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.limits.request_meter import PACED_MAX
+from rucket.service.limits.token_buckets import SET_SIZE_BYTES, TokenBuckets
+from rucket.service.s3.buckets import existing_bucket, put_configuration
+from rucket.state.commands import PutEntities
+from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
+from rucket.store.index.caching_reader import CachingIndexReader
+from rucket.store.index.change_tracking import ChangeTrackingIndex
+from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
+from rucket.wire.app import make_app
+from tests.unit.fakes import ALICE, BOB, ROOT, SETTINGS, FakeCommits, Node
+from tests.unit.in_process_client import HOST, Client, Transfer
+from tests.unit.wire.app_setting import Records
+from tests.unit.wire.form_parts import FILE, HEADERS, field
+from tests.unit.wire.key_callers import Caller
+from tests.unit.wire.user_below import user_below
+
+KIB, MIB = 1024, 1024 * 1024
+OK, DENIED, SLOW_DOWN = 200, 403, 503
+PUBLIC = json.dumps(
+    {
+        "Statement": {
+            "Effect": "Allow",
+            "Principal": "*",
+            "Action": "s3:GetObject",
+            "Resource": "arn:aws:s3:::bucket/*",
+        }
+    }
+).encode()
+
+
+class ClockTasks(AsyncioTasks):
+    """Moves the clock instead of sleeping. A sleep does not end while `may_wake` is clear."""
+
+    def __init__(self, clock):
+        super().__init__(thread_count=2)
+        self.clock, self.may_wake, self.sleeper_count = clock, asyncio.Event(), 0
+        self.may_wake.set()
+
+    async def sleep(self, seconds):
+        if seconds:
+            self.sleeper_count += 1
+            await self.may_wake.wait()
+            self.sleeper_count -= 1
+            self.clock.now_ms += round(seconds * 1000)
+        await asyncio.sleep(0)
+
+
+class Store:
+    """Two gateways that share their token buckets, with Alice's `bucket` and its object `key`."""
+
+    def __init__(self, **settings):
+        self.node = node = Node(replace(SETTINGS, **settings))
+        versions = RowVersions(bytearray(SIZE_BYTES))
+        self.clock, self.tasks, self.reached = node.clock, ClockTasks(node.clock), Counter()
+        self.context = node.gateway = replace(
+            node.gateway,
+            commits=FakeCommits(ChangeTrackingIndex(node.index, versions), node.clock),
+            index=CachingIndexReader(node.index, versions),
+            tasks=self.tasks,
+        )
+        buckets, self.records = TokenBuckets(bytearray(4 * SET_SIZE_BYTES)), Records()
+        shared = build_shared_limits(versions, node.clock)._replace(buckets=buckets, observer=self)
+        self.gateways = [make_app(self.context, self.records, shared_limits=shared) for _ in "ab"]
+        self.root, self.alice, self.bob, self.nobody = (
+            Client(self.gateways[0], user) for user in (ROOT, ALICE, BOB, None)
+        )
+
+    async def __aenter__(self):
+        assert await statuses(self.alice, 1, "PUT", "/bucket") == [OK]
+        assert await statuses(self.alice, 1, "PUT", "/bucket/key", b"data") == [OK]
+        return self
+
+    async def __aexit__(self, *_):
+        assert not self.records.crashes
+
+    def refused(self, scope, name, kind):
+        self.reached[scope, name, kind] += 1
+
+    def delayed(self, *_):
+        """The tests measure delays with the clock."""
+
+    async def limit_bucket(self, name="bucket", **rates):
+        bucket = self.context.index.read(lambda snapshot: existing_bucket(snapshot, name))
+        document = encode_configuration(RateLimits(**rates)) if rates else None
+        await put_configuration(self.context, bucket, RATE_LIMITS, document)
+
+    async def limit(self, kind, user=ALICE, **rates):
+        write = kind.write(user.canonical_id, RateLimits(**rates))
+        command = PutEntities(new_commit_id(self.context), (write,))
+        committed(await self.context.commits.commit(command))
+
+    async def duration_s(self, client, *request):
+        started_ms = self.clock.now_ms
+        self.response = await client.request(*request)
+        assert self.response.status < 300, self.response.body
+        return (self.clock.now_ms - started_ms) / 1000
+
+    async def await_sleepers(self, count):
+        async with asyncio.timeout(60):
+            while self.tasks.sleeper_count < count:
+                await asyncio.sleep(0.001)
+
+
+async def statuses(client, count, method="GET", target="/bucket/key", *rest):
+    return [(await client.request(method, target, *rest)).status for _ in range(count)]
+
+
+def form(data=b"bytes", secret=ALICE.secret_access_key, expiration="2999-01-01T00:00:00Z"):
+    policy = {"expiration": expiration, "conditions": [{"bucket": "bucket"}, {"key": "form"}]}
+    encoded = base64.b64encode(json.dumps(policy).encode())
+    signature = base64.b64encode(hmac.digest(secret.encode(), encoded, hashlib.sha1))
+    fields = {"key": "form", "AWSAccessKeyId": ALICE.access_key_id}
+    fields |= {"policy": encoded.decode(), "signature": signature.decode()}
+    body = b"".join(field(*each) for each in fields.items()) + FILE.replace(b"bytes", data)
+    return "POST", "/bucket", body, HEADERS
+
+
+async def test_the_gateways_share_one_allowance_that_time_refills():
+    async with Store() as store:
+        await store.limit_bucket(read_requests_per_s=4)
+        other = Client(store.gateways[1], ALICE)
+        assert await statuses(store.alice, 2) + await statuses(other, 2) == [OK] * 4
+        refusal = await other.request("GET", "/bucket/key")
+        assert (refusal.error_code, refusal.headers["retry-after"]) == ("SlowDown", "1")
+        assert await statuses(store.alice, 1, "PUT") == [OK]
+        store.clock.now_ms += 500
+        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
+        assert store.reached == {("bucket", "bucket", "read_requests_per_s"): 2}
+
+
+async def test_a_changed_limit_applies_to_the_next_request():
+    async with Store() as store:
+        assert await statuses(store.alice, 3) == [OK] * 3
+        await store.limit_bucket(read_requests_per_s=1)
+        assert await statuses(store.alice, 2) == [OK, SLOW_DOWN]
+        await store.limit_bucket()
+        assert await statuses(store.alice, 3) == [OK] * 3
+
+
+async def test_strangers_use_no_allowance():
+    async with Store() as store:
+        rates = {"read_requests_per_s": 1, "write_requests_per_s": 1, "write_bytes_per_s": 1000}
+        await store.limit_bucket(**rates)
+        await store.limit(USER_RATE_LIMITS, **rates)
+        await store.limit(ACCOUNT_RATE_LIMITS, **rates)
+        impostor = Client(store.gateways[0], replace(ALICE, secret_access_key="wrong"))
+        for stranger in (store.bob, store.nobody, impostor):
+            assert await statuses(stranger, 2) == [DENIED] * 2
+            assert await statuses(stranger, 2, "PUT", "/bucket/key", bytes(MIB)) == [DENIED] * 2
+        deletion = b"<Delete><Object><Key>key</Key></Object></Delete>"
+        md5 = {"content-md5": base64.b64encode(hashlib.md5(deletion).digest()).decode()}
+        await statuses(store.bob, 2, "POST", "/bucket?delete", deletion, md5)
+        for refused in (form(secret="wrong"), form(expiration="2001-01-01T00:00:00Z")):
+            assert await statuses(store.nobody, 2, *refused) == [DENIED] * 2
+        assert await statuses(store.alice, 2) == [OK, SLOW_DOWN]
+        assert await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(1000)) == 0
+
+
+@pytest.mark.parametrize("is_bucket_stricter", [False, True])
+async def test_a_request_that_one_limit_refuses_does_not_use_another(is_bucket_stricter):
+    async with Store() as store:
+        await store.limit_bucket(read_requests_per_s=1 if is_bucket_stricter else 3)
+        await store.limit(USER_RATE_LIMITS, read_requests_per_s=3 if is_bucket_stricter else 1)
+        assert await statuses(store.alice, 5) == [OK] + [SLOW_DOWN] * 4
+        if is_bucket_stricter:
+            await store.limit_bucket()
+        else:
+            await store.limit(USER_RATE_LIMITS)
+        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
+
+
+async def test_service_keys_and_sessions_count_toward_their_user():
+    async with Store() as store:
+        alice = Caller(store.context, ALICE.access_key_id, "alice-secret", store.gateways[0])
+        service_key = await alice.new_key()
+        issued = ET.fromstring((await alice.call("sts", "GetSessionToken")).body)
+        key_id, secret, token = (
+            issued.findtext(f".//{{*}}{name}")
+            for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")
+        )
+        session = Caller(store.context, key_id, secret, store.gateways[0], token)
+        await store.limit(USER_RATE_LIMITS, read_requests_per_s=3)
+        callers = (alice, service_key, session)
+        assert [await each.status("GET") for each in callers * 2] == [OK] * 3 + [SLOW_DOWN] * 3
+        assert store.reached == {("user", "alice", "read_requests_per_s"): 3}
+
+
+async def test_an_account_shares_its_limit_among_its_users():
+    async with Store() as store:
+        worker = await user_below(store)
+        await worker.may({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})
+        await store.limit(ACCOUNT_RATE_LIMITS, read_requests_per_s=2)
+        assert await statuses(store.alice, 1) == [OK]
+        assert await statuses(worker.client, 2) == [OK, SLOW_DOWN]
+        assert await statuses(store.bob, 3, "GET", "/") == [OK] * 3
+
+
+async def test_administration_health_checks_and_forwarded_requests_are_exempt():
+    async with Store() as store:
+        await store.limit(ACCOUNT_RATE_LIMITS, ROOT, read_requests_per_s=1)
+        assert await statuses(store.root, 2, "GET", "/") == [OK, SLOW_DOWN]
+        for target in ("/_admin/v1/users", "/minio/health/live"):
+            assert await statuses(store.root, 1, "GET", target) == [OK]
+
+        async def forwarded(scope, receive, send):
+            await store.gateways[0]({**scope, IS_FORWARDED: True}, receive, send)
+
+        assert await statuses(Client(forwarded, ROOT), 1, "GET", "/") == [OK]
+
+
+async def test_anonymous_reads_and_website_pages_count_toward_the_bucket():
+    async with Store() as store:
+        website = b"<IndexDocument><Suffix>key</Suffix></IndexDocument>"
+        website = b"<WebsiteConfiguration>%s</WebsiteConfiguration>" % website
+        await store.duration_s(store.alice, "PUT", "/bucket?website", website)
+        await store.duration_s(store.alice, "PUT", "/bucket?policy", PUBLIC)
+        await store.limit_bucket(read_requests_per_s=3)
+        assert await statuses(store.nobody, 1) == [OK]
+        host = {"host": "bucket.s3-website.localhost"}
+        assert await statuses(store.nobody, 3, "GET", "/", b"", host) == [OK, OK, SLOW_DOWN]
+
+
+@pytest.mark.parametrize("scope", ["bucket", "user"])
+async def test_a_form_counts_once_and_is_paced(scope):
+    async with Store() as store:
+
+        async def limit(**rates):
+            await (
+                store.limit_bucket(**rates)
+                if scope == "bucket"
+                else store.limit(USER_RATE_LIMITS, **rates)
+            )
+
+        await limit(write_requests_per_s=2)
+        assert await statuses(store.nobody, 3, *form()) == [204, 204, SLOW_DOWN]
+        await limit(write_bytes_per_s=10_000)
+        assert await store.duration_s(store.nobody, *form(bytes(50_000))) == pytest.approx(4, 0.05)
+
+
+async def test_a_read_that_is_attempted_twice_counts_once():
+    async with Store() as store:
+        await store.limit_bucket(read_requests_per_s=2)
+        await store.limit(USER_RATE_LIMITS, read_requests_per_s=2)
+        serve = store.gateways[0]._serve_s3_operation
+
+        async def serve_twice(*arguments):
+            await serve(*arguments)
+            return await serve(*arguments)
+
+        store.gateways[0]._serve_s3_operation = serve_twice
+        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
+
+
+@pytest.mark.parametrize("rates", [{"read_requests_per_s": 3}, {"read_bytes_per_s": 12}])
+async def test_cached_responses_count_once_and_follow_a_new_limit(rates):
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket?policy", PUBLIC)
+        reads = store.gateways[0].immediate_reads(
+            store.context.index.recording_reader(), render_response_head, lambda: True
+        )
+        request = "GET", b"/bucket/key", [(b"host", HOST.encode())], Peer("http", "a:1", "", "")
+
+        def read(count):
+            return [reads.respond(*request, b"", lambda _: None) for _ in range(count)]
+
+        assert read(5) == [None] * 5
+        await store.limit_bucket(**rates)
+        assert await statuses(store.nobody, 1) == [OK]
+        assert read(4) == [None, None, Fallback.RATE_LIMIT, Fallback.RATE_LIMIT]
+        store.clock.now_ms += 334
+        assert read(2) == [None, Fallback.RATE_LIMIT]
+
+
+@pytest.mark.parametrize("size_bytes", [4000, 600 * KIB, 3 * MIB])
+async def test_a_download_arrives_steadily_at_its_limit(size_bytes):
+    async with Store() as store:
+        data = hashlib.shake_128().digest(size_bytes)
+        await store.duration_s(store.alice, "PUT", "/bucket/key", data)
+        await store.limit_bucket(read_bytes_per_s=size_bytes // 10)
+        assert await store.duration_s(store.alice, "GET", "/bucket/key") == pytest.approx(9, 0.02)
+        assert store.response.body == data
+        assert store.response.headers["content-length"] == str(size_bytes)
+        assert store.records.reports[-1].duration_s < 0.5
+        transfer = Transfer(deque())
+        await store.alice.exchange("GET", "/bucket/key", transfer, b"", {})
+        assert max(len(each["body"]) for each in transfer.sent) <= size_bytes // 100
+
+
+async def test_pacing_an_upload_is_not_mistaken_for_a_slow_client():
+    async with Store() as store:
+        await store.limit(USER_RATE_LIMITS, write_bytes_per_s=100)
+        transfer, started_ms = Transfer(deque([bytes(1000)] * 5)), store.clock.now_ms
+        await store.alice.exchange("PUT", "/bucket/key", transfer, bytes(5000), {})
+        assert transfer.answer().status == OK
+        assert store.clock.now_ms - started_ms == pytest.approx(49_000, 0.01)
+
+
+async def test_a_copy_is_paced_by_the_source_when_it_reads_data():
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(2 * MIB))
+        await store.duration_s(store.alice, "PUT", "/other")
+        await store.limit_bucket(read_bytes_per_s=MIB // 2)
+        copy = "PUT", "/other/key", b""
+        source = {"x-amz-copy-source": "bucket/key"}
+        assert await store.duration_s(store.alice, *copy, source) == 0
+        source["x-amz-checksum-algorithm"] = "SHA1"
+        assert await store.duration_s(store.alice, *copy, source) == pytest.approx(3, 0.01)
+
+
+async def test_a_copy_is_paced_by_the_destination_when_it_rewrites_data():
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(4000))
+        await store.duration_s(store.alice, "POST", "/bucket/copy?uploads")
+        target = f"/bucket/copy?partNumber=1&uploadId={store.response.texts('UploadId')[0]}"
+        await store.limit_bucket(write_bytes_per_s=1000)
+        source = {"x-amz-copy-source": "bucket/key"}
+        assert await store.duration_s(store.alice, "PUT", target, b"", source) == 3
+
+
+async def test_paced_transfers_are_bounded_and_hold_no_admission_slots():
+    async with Store(requests_in_flight_max=PACED_MAX) as store:
+        await store.limit_bucket(write_bytes_per_s=1000)
+        await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(1000))
+        store.tasks.may_wake.clear()
+        uploads = []
+        for count in range(1, PACED_MAX + 1):
+            uploads.append(asyncio.create_task(statuses(store.alice, 1, "PUT", "/bucket/a", b"a")))
+            await store.await_sleepers(count)
+        assert await statuses(store.alice, 1, "PUT", "/bucket/a", b"a") == [SLOW_DOWN]
+        assert store.gateways[0]._queue._slots.total == 0
+        assert await statuses(store.alice, 1) == [OK]
+        store.tasks.may_wake.set()
+        assert await asyncio.gather(*uploads) == [[OK]] * PACED_MAX
+        limiter = store.gateways[0]._limiter
+        assert (limiter.slotless_count, limiter.paced_counts) == (0, {})
+
+
+async def test_a_long_backlog_refuses_new_transfers_and_ends_with_its_limit():
+    async with Store() as store:
+        await store.limit_bucket(write_bytes_per_s=10)
+        store.tasks.may_wake.clear()
+        request = "PUT", "/bucket/a", bytes(10_000)
+        upload = asyncio.create_task(store.duration_s(store.alice, *request))
+        await store.await_sleepers(1)
+        assert await statuses(store.alice, 1, *request) == [SLOW_DOWN]
+        assert await statuses(store.alice, 1, "DELETE") == [204]
+        await store.limit_bucket()
+        store.tasks.may_wake.set()
+        assert await upload <= 1.1
+
+
+async def test_paced_uploads_leave_most_of_the_memory_to_other_uploads():
+    async with Store(body_idle_timeout_s=600) as store:
+        await store.limit_bucket(write_bytes_per_s=2**40)
+        memory, body = store.context.upload_memory, bytes(2 * MIB)
+        transfers = [Transfer(deque([bytes(64 * KIB)] * 15), ends=False) for _ in range(80)]
+        uploads = [
+            asyncio.create_task(store.alice.exchange("PUT", "/bucket/a", each, body, {}))
+            for each in transfers
+        ]
+        async with asyncio.timeout(60):
+            while any(each.pieces for each in transfers):
+                await asyncio.sleep(0.001)
+        assert 0 < memory.held_bytes < memory.size_bytes_max / 6
+        for upload in uploads:
+            upload.cancel()
+        await asyncio.gather(*uploads, return_exceptions=True)

@@ -50,6 +50,9 @@ FALLBACK: Final = "rucket.fallback"
 ENDED_BARRIER: Final = "rucket.ended_barrier"
 """The optional scope key for the request's `WaitingRead`, if its barrier has already ended."""
 
+USE_SMALL_BUFFERS: Final = "rucket.use_small_buffers"
+"""The optional scope key for a function that makes the rest of the body arrive in small pieces."""
+
 IS_FORWARDED: Final = "rucket.is_forwarded"
 FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
 """The scope key for the bucket that the forwarding region resolved from the Host header. The value

@@ -54,6 +54,7 @@ from rucket.ports.asgi import (
     IS_OVER_CONNECTION_LIMIT,
     KEEP_HEAD_OPEN,
     TLS_VERSION,
+    USE_SMALL_BUFFERS,
     ClientGoneError,
     Fallback,
     Peer,
@@ -496,9 +497,9 @@ class Connection(asyncio.BufferedProtocol):
         self._must_send_continue = head.awaits_continue
         self._is_body_consumed = False
         self._response = response = _Response(head.method == "HEAD")
-        if head.has_body:
-            self._begin_body(head)
         scope = self._scope(head)
+        if head.has_body:
+            scope[USE_SMALL_BUFFERS] = self._begin_body(head).use_small_buffers
         if self._owner.immediate_responder is not None:
             scope[FALLBACK], self._fallback = self._fallback or Fallback.CONNECTION, None
             scope[ENDED_BARRIER] = self._ended_barrier
@@ -548,16 +549,18 @@ class Connection(asyncio.BufferedProtocol):
 
     # --- the body
 
-    def _begin_body(self, head: RequestHead) -> None:
+    def _begin_body(self, head: RequestHead) -> BufferedBody:
+        body: BufferedBody
         if head.is_chunked:
-            self._body = ChunkedBody(self._owner.buffer_budget)
+            self._body = body = ChunkedBody(self._owner.buffer_budget)
             if head.is_http_1_0:  # An HTTP/1.0 proxy may see other boundaries. RFC 9112 §6.1.
                 self._keeps_alive = False
         else:
-            self._body = SizedBody(head.content_length, self._owner.buffer_budget)
+            self._body = body = SizedBody(head.content_length, self._owner.buffer_budget)
             self._body.feed(self._pending)
         # Do not read the body until the application requests it.
         self._stop_reading_body()
+        return body
 
     def _stop_reading_body(self) -> None:
         if not self._body.has_ended:

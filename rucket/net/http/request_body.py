@@ -119,12 +119,14 @@ class BufferedBody(IncomingBody):
         "_is_fast",
         "_is_large",
         "_lent_bytes",
+        "_may_grow",
         "_remaining_bytes",
     )
 
     def __init__(self, size_bytes: int, budget: BufferBudget | None) -> None:
         self._remaining_bytes = size_bytes  # bytes not yet received
         self._budget = budget
+        self._may_grow = True
         self._is_large = False  # whether the buffer is charged to the budget
         self._is_fast = False  # whether the client has filled the previous large buffer
         self._lent_bytes = 0  # the charge for a bulk buffer that the application has taken
@@ -171,8 +173,12 @@ class BufferedBody(IncomingBody):
             self._grow()
         return b""
 
+    def use_small_buffers(self) -> None:
+        """Keeps all further buffers small, because the application reads slowly."""
+        self._may_grow = False
+
     def _grow(self) -> None:
-        if self._budget is None:
+        if self._budget is None or not self._may_grow:
             return
         wanted_bytes = self._filled_bytes + self._remaining_bytes
         size_bytes = _buffer_size(wanted_bytes, BULK_BUFFER_BYTES)

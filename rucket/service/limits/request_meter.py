@@ -43,6 +43,8 @@ PACED_MAX: Final = 64
 
 _RECHECK_S: Final = 1.0
 _PIECES_PER_S: Final = 16
+_LARGE_BUFFERS_FROM_BYTES_PER_S: Final = 64 * 1024 * 1024
+"""Below this rate, a single large buffer would use too much of the allowance at once."""
 
 
 class RequestMeter:
@@ -50,6 +52,7 @@ class RequestMeter:
 
     Args:
         release_slot: Frees the request's admission slot, because the request waits or is refused.
+        use_small_buffers: Makes the request's body arrive in small pieces.
 
     Attributes:
         is_refused: Whether a limit has refused the request.
@@ -62,11 +65,13 @@ class RequestMeter:
         method: str,
         bucket_name: str | None,
         release_slot: Callable[[], None],
+        use_small_buffers: Callable[[], None] | None,
     ) -> None:
         self._limiter = limiter
         self._clock = limiter.context.clock
         self._bucket_name = bucket_name
         self._release_slot = release_slot
+        self._use_small_buffers = use_small_buffers
         is_read = method in {"GET", "HEAD"}
         self._request_kind = READ_REQUESTS if is_read else WRITE_REQUESTS
         self._bytes_kind = {"GET": READ_BYTES, "PUT": WRITE_BYTES, "POST": WRITE_BYTES}.get(method)
@@ -102,6 +107,9 @@ class RequestMeter:
             backlog_s = limiter.buckets.debt_s(limit.key, now_s) - BURST_S
             if backlog_s > BACKLOG_S_MAX or limiter.paced_counts[limit.key] >= PACED_MAX:
                 raise self._refusal(limit)
+        is_slow = any(each.rate < _LARGE_BUFFERS_FROM_BYTES_PER_S for each in paced)
+        if is_slow and self._use_small_buffers is not None:
+            self._use_small_buffers()
         self._is_user_charged = not requester.is_anonymous  # A form names its signer later.
         for limit in counted:
             if limit.scope != BUCKET:
@@ -189,6 +197,8 @@ class RequestMeter:
         if limit.key not in self._delaying_keys:
             self._delaying_keys.add(limit.key)
             limiter.paced_counts[limit.key] += 1
+        if self._use_small_buffers is not None:
+            self._use_small_buffers()
         # Transfers without a slot still hold buffers, so their number is limited too.
         slotless_max = limiter.context.settings.requests_in_flight_max
         if not self._is_slotless and limiter.slotless_count < slotless_max:

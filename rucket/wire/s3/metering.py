@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import S3Error
 from rucket.policy.requester import ANONYMOUS
-from rucket.ports.asgi import IS_FORWARDED
+from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS
 from rucket.service.authorization.decision import DecisionTrail
 from rucket.service.limits.request_meter import RequestMeter
 from rucket.wire.s3.exchange import close_chunks
@@ -58,7 +58,13 @@ class Metering:
             if not (has_limits or is_form):
                 return
             release_slot = partial(self._release_slot, exchange)
-            meter = RequestMeter(self._limiter, exchange.method, exchange.bucket, release_slot)
+            meter = RequestMeter(
+                self._limiter,
+                exchange.method,
+                exchange.bucket,
+                release_slot,
+                exchange.scope.get(USE_SMALL_BUFFERS),
+            )
             exchange.meter = meter
         meter.admit(ANONYMOUS if is_form else requester, source_bucket)
         if exchange.trail is None:

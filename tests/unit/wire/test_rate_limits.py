@@ -14,8 +14,9 @@ import pytest
 from rucket.daemon.wiring.rate_limits import build_shared_limits
 from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.rate_limits import RATE_LIMITS, RateLimits
+from rucket.net.http.request_body import SMALL_BUFFER_BYTES, SizedBody
 from rucket.net.http.response_head import render_response_head
-from rucket.ports.asgi import IS_FORWARDED, Fallback, Peer
+from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.limits.request_meter import PACED_MAX
@@ -385,3 +386,17 @@ async def test_paced_uploads_leave_most_of_the_memory_to_other_uploads():
         for upload in uploads:
             upload.cancel()
         await asyncio.gather(*uploads, return_exceptions=True)
+
+
+async def test_a_paced_upload_is_received_in_small_buffers():
+    async with Store() as store:
+        await store.limit_bucket(write_bytes_per_s=MIB)
+        body = SizedBody(2 * MIB, store.context.upload_memory)
+
+        async def serve(scope, receive, send):
+            scope[USE_SMALL_BUFFERS] = body.use_small_buffers
+            await store.gateways[0](scope, receive, send)
+
+        assert await statuses(Client(serve, ALICE), 1, "PUT", "/bucket/key", b"data") == [OK]
+        body.feed(bytearray(MIB))
+        assert len(body.take()) == SMALL_BUFFER_BYTES

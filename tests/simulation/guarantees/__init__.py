@@ -1,0 +1,74 @@
+"""Checks the guarantees between regions from the requests and responses of clients.
+
+    python -m tests.simulation.guarantees 0..1000 --quiet  # seeded runs
+    python -m tests.simulation.guarantees --replay 17  # every request, cut and log line of one run
+    python -m tests.simulation.guarantees 0..50 --story settings  # only one story
+    make anomalies  # the same seeds against release 0.6.0
+
+A seed runs three *stories* concurrently, on two or three regions that are 100 ms apart. Each story
+has its own buckets and identities. Its client switches regions between dependent requests, repeats
+earlier values and deletes what is absent.
+
+- `objects`, `versioned`, `locked`: Writes, deletions, copies onto the same key, tags, ACLs and
+  locks, with and without version IDs
+- `late-versioning`, `suspension`, `late-lock`: The same requests, while the story enables or
+  suspends versioning, or enables Object Lock
+- `global`: Races of conditional writes in a `Global` bucket, and changes of its home region
+- `settings`: A bucket's policy, ACL, public access block, lifecycle rules, tags and versioning. An
+  anonymous client tries each permission.
+- `identities`: Keys, inline and managed policies, memberships, tags and statuses, through the IAM
+  and MinIO APIs. The user tries each permission.
+- `users`: Users of one name are created, granted access and deleted.
+- `namesakes`, `two-owners`: Buckets of one name are created, filled, published and deleted, by one
+  account or by two.
+
+A run has one or two rounds. A round may isolate a region, cut one link, or cut one direction of a
+link. Large objects cause backlogs, and clocks differ by up to 300 ms. After each round, the regions
+catch up and the stories read their state in every region. The stories then restore a conflict,
+store conflicting settings again, and run the lifecycle rules. Every tenth seed has a cluster, and
+half of those clusters have a database. A seed takes about two CPU seconds on average, measured on a
+busy machine with two cores.
+
+Reading a breach
+----------------
+
+A breach names its guarantee, and lists the requests that show it with their times in seconds. This
+breach is from release 0.6.0:
+
+    guarantee 2: a key shows a change that an acknowledged change followed
+      16.446..16.485 eu: PutObject s-objects1/e = w24 tags=red acl=public -> 200
+      16.490..16.548 us: DeleteObject s-objects1/e -> 204
+      20.221..20.221 eu: GetObject s-objects1/e -> 200 w24
+
+Filter the replay for the bucket's name to see the whole story. Any code change alters what a seed
+does, so use the same commit.
+
+A rule demands only what is certain, and accepts whatever is possible. `order.py` and `schedule.py`
+draw that line:
+
+- A peer is certainly reachable if its link has worked for 20 seconds, or if all regions have caught
+  up since the link healed.
+- A region cannot have seen a change if no route was open for long enough, even through a third
+  region.
+- A request that got 503 or no response may or may not have taken effect.
+- A grant may be held until the regions have caught up. After that, only a listed conflict excuses a
+  denial.
+
+If a rule contradicts the guarantees, correct the rule and add the history to
+`tests/unit/platform/histories/regions`. Do not add an exemption for something that the server does,
+because that changes the guarantee.
+
+Limits of the guarantee checker
+-------------------------------
+
+- No node crashes, no disk is lost, and all regions run the same release. The product simulator
+  covers crashes and lost disks.
+- The stories use no roles, sessions, moves or multipart uploads. They delete no group or managed
+  policy, and bypass no retention.
+- Each permission has one grant, so the stories do not move a permission from one policy to another.
+- The checker does not require a listed conflict when two regions create users with one name.
+- The checker matches a listed conflict by the name of its bucket or identity, and does not run the
+  command that resolves it.
+- The simulator polls the logs less often than a real server, and does not use the real HTTP client
+  or its timeouts.
+"""

@@ -4,6 +4,26 @@
 2. Merging a state again changes nothing.
 3. Merging an earlier state into a later state changes nothing.
 
+The laws have these exclusions:
+
+- Local bookkeeping and purged history: Bucket IDs, placement groups, arrival times, pending grants
+  and the markers of a deleted user's keys and IAM records differ between regions.
+- Hidden versions: A losing version that some writer had seen may be hidden or dropped. Every other
+  losing version is kept.
+- The delete marker for an unversioned deletion: A region derives the marker only while the key has
+  an older version, and then sends the marker to all regions.
+- Attributes of a version that a lock brought back: A region discards changes to a version that it
+  has deleted, and lacks them until another region sends them again.
+- Two creations of a bucket that merge before a deletion between them arrives: The bucket keeps the
+  creation time, home region, versioning and Object Lock of the older creation. It also keeps a
+  setting of the older creation if both creations wrote that setting, or if the region received the
+  setting from a bucket that had already merged.
+- A bucket that is deleted while another region writes to it: Restoring the bucket is a new change,
+  so the result can depend on the order. A restored bucket takes the last access settings of any
+  bucket with its name and owner, even if it then merges with a recreated bucket.
+
+The regions still converge in the last four cases, at the latest with the next comparison.
+
 Set `MERGE_LAW_SEEDS` to try more seeds.
 """
 

@@ -40,6 +40,11 @@ _PUNCH_HOLE_AND_KEEP_SIZE = 0x03
 _STAT_BLOCK_BYTES = 512
 _FILL_CHUNK_BYTES = 1024 * 1024
 
+KEPT_DESCRIPTORS_MAX = 64
+"""The most idle direct descriptors in a process. Slow uploads could otherwise double its files."""
+
+_kept_descriptors: set[int] = set()
+
 
 @cache
 def _fallocate() -> Callable[[int, int, int, int], int]:
@@ -129,7 +134,7 @@ class OsFile(File):
     def _write_aligned(self, offset: int, data: memoryview) -> None:
         """Writes without a copy, and keeps the direct descriptor for the next write."""
         try:
-            descriptor: int | None = self._direct_descriptors.pop()
+            descriptor: int | None = self._take_direct_descriptor()
         except IndexError:
             descriptor = open_direct(self._descriptor)
         written = 0
@@ -138,9 +143,18 @@ class OsFile(File):
                 pages = data[: len(data) - len(data) % PAGE_SIZE_BYTES]
                 written = try_direct_write(descriptor, pages, offset)
             finally:
-                self._direct_descriptors.append(descriptor)
+                if len(_kept_descriptors) < KEPT_DESCRIPTORS_MAX:
+                    _kept_descriptors.add(descriptor)
+                    self._direct_descriptors.append(descriptor)
+                else:
+                    os.close(descriptor)
         if written < len(data):
             self._write(offset + written, [data[written:]])
+
+    def _take_direct_descriptor(self) -> int:
+        descriptor = self._direct_descriptors.pop()
+        _kept_descriptors.discard(descriptor)
+        return descriptor
 
     def _write(self, offset: int, buffers: Sequence[Buffer]) -> int:
         for first in range(0, len(buffers), _BUFFERS_PER_CALL_MAX):
@@ -313,7 +327,7 @@ class OsFile(File):
         descriptor, self._descriptor = self._descriptor, -1
         try:
             while self._direct_descriptors:
-                os.close(self._direct_descriptors.pop())
+                os.close(self._take_direct_descriptor())
         finally:
             if descriptor >= 0:
                 os.close(descriptor)  # the descriptor is released even if close fails

@@ -20,7 +20,7 @@ class _Crc32c(Protocol):
 crc32c: _Crc32c = awscrt.checksums.crc32c
 """Computes the CRC32C of `data`. Pass an earlier result as `previous` to continue a checksum."""
 
-continue_crc32c: Callable[[bytes, int], int] = getattr(
+continue_crc32c: Callable[[bytes | memoryview, int], int] = getattr(
     getattr(awscrt.checksums, "_awscrt", None), "checksums_crc32c", crc32c
 )
 """Like `crc32c` with both arguments, but skips awscrt's Python wrapper if it can.

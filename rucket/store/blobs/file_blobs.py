@@ -90,6 +90,7 @@ class FileBlobs(DeviceBlobStore):
         self._deferred_sync = deferred_sync
         self._is_placed_locally = is_placed_locally
         self._created_directories: set[str] = set()
+        self._synced_shards: dict[str, frozenset[str]] = {}  # By parent directory.
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:
@@ -101,6 +102,7 @@ class FileBlobs(DeviceBlobStore):
     def reset(self) -> None:
         """Forgets which directories exist, because the disk may have been replaced."""
         self._created_directories.clear()
+        self._synced_shards.clear()
 
     def path(self, blob_id: BlobId) -> str:
         """Returns the path of a blob's file, whether or not the file exists."""
@@ -194,11 +196,28 @@ class FileBlobs(DeviceBlobStore):
         if self._has_identity:
             self._disk.modified_ms(posixpath.join(self._directory, IDENTITY_NAME))
         components = directory.removeprefix(self._directory + "/").split("/")
-        for depth in range(1, len(components) + 1):
+        for depth in range(1, len(components)):
             path = posixpath.join(self._directory, *components[:depth])
             if path not in self._created_directories:
                 self._disk.make_directory(path)
                 self._created_directories.add(path)
+        self._make_shard(directory)
+        self._created_directories.add(directory)
+
+    def _make_shard(self, directory: str) -> None:
+        """Creates a directory in a durable parent. One sync covers all existing directories."""
+        parent, name = posixpath.split(directory)
+        names = self._synced_shards.get(parent)
+        try:
+            if names is None:
+                names = frozenset(self._disk.list_directory(parent, layout.BLOB_SHARDS))
+            elif name in names:
+                self._disk.modified_ms(directory)  # This checks that it still exists.
+                return
+            self._disk.make_directories(parent, [name])
+            self._synced_shards[parent] = names
+        except FileNotFoundError:
+            self._disk.make_directory(directory)
 
     @override
     def open_cached(self, blob_id: BlobId) -> FileBlobReader | None:
@@ -339,8 +358,9 @@ class FileBlobWriter(BlobWriter):
     @override
     def write(self, data: Buffer) -> None:
         assert self._file is not None
-        self._file.write_at(self._checksums.size_bytes, [data])
-        self._checksums.update(data)
+        offset = self._checksums.size_bytes
+        self._checksums.update(data)  # The data leaves the CPU's cache while the write waits.
+        self._file.write_at(offset, [data])
 
     @override
     def finish(self) -> BlobId:

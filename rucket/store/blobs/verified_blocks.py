@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from rucket.model.encoding.crc32c import crc32c
+from rucket.model.encoding.crc32c import continue_crc32c, crc32c
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:
@@ -40,19 +40,13 @@ class BlockChecksums:
 
     def update(self, data: Buffer) -> None:
         """Adds the next chunk of data."""
-        view = memoryview(data)
-        start = 0
-        while start < len(view):
-            remaining_bytes = (
-                self._block_size_bytes - (self.size_bytes + start) % self._block_size_bytes
-            )
-            chunk = view[start : start + remaining_bytes]
-            self._block_crc = crc32c(chunk, self._block_crc)
-            start += len(chunk)
-            if len(chunk) == remaining_bytes:
-                self._checks.append(self._block_crc)
-                self._block_crc = 0
-        self.size_bytes += len(view)
+        view, block_bytes = memoryview(data), self._block_size_bytes
+        size_bytes, start, crc = len(view), 0, self._block_crc
+        for end in range(block_bytes - self.size_bytes % block_bytes, size_bytes + 1, block_bytes):
+            self._checks.append(continue_crc32c(view[start:end], crc))
+            start, crc = end, 0
+        self._block_crc = continue_crc32c(view[start:], crc) if start < size_bytes else crc
+        self.size_bytes += size_bytes
 
     def all(self) -> list[int]:
         """Returns the CRC32C of each block so far. The last block may be short."""

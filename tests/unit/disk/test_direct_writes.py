@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rucket.disk import os_file
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
     BufferQueue,
@@ -106,12 +107,17 @@ def _cached_pages(path: Path) -> list[bool]:
     return [bool(page & 1) for page in residency]
 
 
-def _takes_direct_writes(directory: Path) -> bool:
+def _can_open_directly(path: Path) -> bool:
     try:
-        os.close(os.open(directory / "probe", os.O_RDWR | os.O_CREAT | os.O_DIRECT))
+        os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_DIRECT))
     except OSError:
         return False
-    return directory.stat().st_dev != SMALL_DIRECTORY.stat().st_dev
+    return True
+
+
+def _takes_direct_writes(directory: Path) -> bool:
+    is_in_memory = directory.stat().st_dev == SMALL_DIRECTORY.stat().st_dev
+    return _can_open_directly(directory / "probe") and not is_in_memory
 
 
 def test_a_large_write_leaves_nothing_in_the_page_cache_but_its_ends(
@@ -147,10 +153,24 @@ def test_aligned_data_bypasses_the_page_cache_without_a_buffer(tmp_path: Path) -
 
     if _takes_direct_writes(tmp_path):
         assert not any(_cached_pages(path)[:-1])
-        assert len(_descriptors_of(path)) == 2
     file.close()
     assert not _descriptors_of(path)
     assert path.read_bytes() == data
+
+
+def test_only_a_few_files_keep_a_direct_descriptor(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(os_file, "KEPT_DESCRIPTORS_MAX", 2)
+    monkeypatch.setattr(os_file, "_kept_descriptors", set())
+    path, data = tmp_path / "file", _aligned_data(DIRECT_SIZE_BYTES_MIN)
+    path.touch()
+    for _ in range(2):
+        files = [OsDisk().open(str(path), writable=True) for _ in range(5)]
+        for file in 2 * files:
+            file.write_at(0, [data])
+
+        assert len(_descriptors_of(path)) == 5 + 2 * _can_open_directly(path)
+        for file in files:
+            file.close()
 
 
 @pytest.mark.parametrize("fault", ["open", "write", "short write"])
@@ -204,7 +224,7 @@ def test_with_all_buffers_lent_a_large_write_goes_through_the_cache(tmp_path: Pa
     buffers = PageBuffers(2)
     descriptor = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
     file = OsFile(descriptor, "file", buffers, ReadBuffers())
-    data = os.urandom(DIRECT_SIZE_BYTES_MIN)
+    data = _aligned_data(DIRECT_SIZE_BYTES_MIN + 1)[1:]  # Aligned data would need no buffer.
     with ExitStack() as stack:
         lent = [stack.enter_context(buffers.acquire()) for _ in range(3)]
         assert lent[0] is not None

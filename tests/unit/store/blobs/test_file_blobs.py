@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -12,13 +12,11 @@ from hypothesis import strategies as st
 from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, RucketError
+from rucket.model.names import BlobId
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
-
-if TYPE_CHECKING:
-    from rucket.model.names import BlobId
 
 
 @pytest.fixture(scope="module")
@@ -193,3 +191,45 @@ def test_packed_blobs_that_became_files_are_listed_in_the_order_of_ids(tmp_path:
 
     assert listed == sorted(ids)
     assert blobs.open(ids[-1]).size_bytes == 1
+
+
+class _SyncRecorder(OsDisk):
+    def __init__(self) -> None:
+        super().__init__()
+        self.synced: list[str] = []
+
+    def sync_directory(self, path: str) -> None:
+        self.synced.append(path)
+        super().sync_directory(path)
+
+
+def _store_replica(blobs: FileBlobs, shard: int) -> BlobId:
+    blob_id = new_file_blob_id(0, SystemRandom())
+    blob_id = BlobId(blob_id[:2] + bytes([shard]) + blob_id[3:])
+    writer = blobs.create_replica(blob_id, 1)
+    writer.write(b"x")
+    return writer.finish()
+
+
+def test_one_sync_covers_all_directories_that_existed_before_it(tmp_path: Path) -> None:
+    _prepared(tmp_path)
+    disk, files = _SyncRecorder(), tmp_path / "files"
+    blobs = FileBlobs(disk, str(tmp_path), 0, SystemRandom())
+    (files / "09").rmdir()
+
+    for shard in range(5):
+        _store_replica(blobs, shard)
+    assert disk.synced.count(str(files)) == 1
+
+    (files / "09").mkdir()  # Another process is killed before it syncs the new directory.
+    _store_replica(blobs, 9)
+    assert disk.synced.count(str(files)) == 2
+
+
+@pytest.mark.parametrize("removed", ["files/01", "files"])
+def test_an_unused_directory_that_has_disappeared_is_created_again(tmp_path: Path, removed) -> None:
+    blobs = _prepared(tmp_path)
+    _store_replica(blobs, 0)
+    shutil.rmtree(tmp_path / removed)
+
+    assert _file(blobs, _store_replica(blobs, 1)).exists()

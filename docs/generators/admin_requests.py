@@ -8,7 +8,7 @@ from rucket.service.geo.absence import AbsenceChange
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.service.geo.requests import conflict_erasure
 from rucket.service.geo.serving.serving_status import ServeRequest
-from rucket.wire.admin import api, geo, quotas, sessions
+from rucket.wire.admin import api, geo, limits, quotas, sessions
 from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck
 from rucket.wire.admin.compatibility import CompatibilityChange
@@ -16,7 +16,24 @@ from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
 
-SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] = {
+Route = tuple[str, str, type[msgspec.Struct] | None]
+
+
+def _setting(path: str, subject: str, change: type[msgspec.Struct] | None) -> list[Route]:
+    """Describes the routes of a setting. Without `change`, the body is that of a bucket's rates."""
+    body = (
+        "The value null removes a field." if change else "The fields are the same as for a bucket."
+    )
+    return [
+        (f"GET /_admin/v1/{path}", f"Returns {subject}.", None),
+        (f"PUT /_admin/v1/{path}", f"Changes the given fields. {body}", change),
+        (f"DELETE /_admin/v1/{path}", "Removes the setting.", None),
+    ]
+
+
+_PAGES: Final = "To get the next page, pass `next` as the query parameter `after`."
+
+SECTIONS: Final[dict[str, list[Route]]] = {
     "Server and users": [
         (
             "GET /_admin/v1/info",
@@ -58,6 +75,39 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "DELETE /_admin/v1/users/{name}/access-keys/{access_key_id}",
             "Deletes an access key.",
             None,
+        ),
+    ],
+    "Limits and compression": [
+        *_setting(
+            "buckets/{name}/rate-limits",
+            "a bucket's rate limits. In this section, `outdated_regions` lists the regions that "
+            "ignore a setting until their upgrade is finalized",
+            limits.RateChange,
+        ),
+        *_setting("users/{name}/rate-limits", "the rate limits of an account's root user", None),
+        *_setting("accounts/{name}/users/{user}/rate-limits", "an IAM user's rate limits", None),
+        *_setting(
+            "accounts/{name}/rate-limits",
+            "the rate limits that an account's users share. `name` can be the account's ID",
+            None,
+        ),
+        (
+            "GET /_admin/v1/rate-limits",
+            f"Returns a page of `rate_limits`, which can be empty. {_PAGES}",
+            None,
+        ),
+        (
+            "GET /_admin/v1/reached-limits",
+            "Returns the `limits` reached in the last 15 minutes, and the `missing_nodes`.",
+            None,
+        ),
+        *_setting("accounts/{name}/quota", "an account's quota and usage", limits.QuotaChange),
+        ("GET /_admin/v1/account-quotas", f"Returns a page of `quotas`. {_PAGES}", None),
+        *_setting(
+            "buckets/{name}/compression",
+            "a bucket's compression. The `algorithm` is `zstd`, `none`, or null if the bucket "
+            "follows the server's `default`",
+            limits.CompressionChange,
         ),
     ],
     "Your own account": [

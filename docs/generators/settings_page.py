@@ -277,6 +277,7 @@ _COMMON: Final = {
 """The names of the common settings in each section, or `*` for the whole section."""
 
 _UNITS: Final = {
+    "_requests_per_s": "requests per second",
     "_bytes_per_s": "bytes per second",
     "_bytes_per_s_min": "bytes per second",
     "_bytes": "bytes",

@@ -15,11 +15,13 @@ import msgspec
 from rucket.config.bucket_documents import anonymous_policy, json_bytes
 from rucket.config.text_files import read_text
 from rucket.model.buckets import configurations as kinds
+from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.notifications import (
     NOTIFICATION,
 )
 from rucket.model.buckets.quotas import QUOTA, BucketQuota
+from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.errors import ConfigurationError, InvalidArgument, S3Error
 from rucket.model.invalid_field import InvalidField
 from rucket.model.objects.encryption import SSE_KMS
@@ -27,6 +29,7 @@ from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.declarations.plan import (
     Declarations,
+    DeclaredAccount,
     DeclaredBucket,
     DeclaredGroup,
     DeclaredPolicy,
@@ -36,8 +39,10 @@ from rucket.service.identity.iam_validation import identity_document
 from rucket.service.identity.principals import BUILT_IN_PREFIX
 from rucket.service.identity.user_administration import NewAccessKey, check_field
 from rucket.state.iam.quotas import MANAGED_SIZE_MAX
+from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.validation import declared_buckets
 from rucket.validation.declared_policies import read_bucket_policy
+from rucket.validation.limits import read_compression, read_rate_limits
 from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
@@ -45,9 +50,15 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
     from pathlib import Path
 
-    from rucket.config.declare import BucketDeclaration, PolicyDeclaration, UserDeclaration
+    from rucket.config.declare import (
+        AccountDeclaration,
+        BucketDeclaration,
+        PolicyDeclaration,
+        UserDeclaration,
+    )
     from rucket.config.settings import Settings
     from rucket.policy.access_control_list import AccessControlList
+    from rucket.state.regions.entities import EntityKind
 
 
 class _Location:
@@ -81,6 +92,7 @@ def read_declarations(settings: Settings) -> Declarations:
     policies = _locations("policies", [each.name for each in declare.policies])
     groups = _locations("groups", [each.name for each in declare.groups])
     users = _locations("users", [each.name for each in declare.users])
+    accounts = _locations("accounts", [each.name for each in declare.accounts])
     policy_names = {each.name.lower() for each in declare.policies}
     for location, group in zip(groups, declare.groups, strict=True):
         _check_policy_names(location, group.policies, policy_names)
@@ -95,6 +107,7 @@ def read_declarations(settings: Settings) -> Declarations:
             for each in declare.groups
         ),
         tuple(_user(*pair, settings, used_keys) for pair in zip(users, declare.users, strict=True)),
+        tuple(_account(*pair, settings) for pair in zip(accounts, declare.accounts, strict=True)),
     )
 
 
@@ -155,15 +168,33 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
             documents[NOTIFICATION] = encode_configuration(
                 declared_buckets.read_notifications(rules, targets)
             )
-    quota = BucketQuota(max_bytes=bucket.quota_bytes, max_objects=bucket.quota_objects)
-    if quota != BucketQuota():
-        documents[QUOTA] = encode_configuration(quota)
+    documents |= _limits_and_compression(location, bucket)
     is_versioned = bucket.versioning or bucket.object_lock
     with location.checking("acl"):
         acl = None if bucket.acl is None else declared_buckets.read_acl(bucket.acl)
     # An existing bucket gets its restrictions before its policy.
     documents = _restrictions(location, bucket, acl, is_public=is_public) | documents
     return DeclaredBucket(bucket.name, is_versioned, documents, is_public, acl)
+
+
+def _limits_and_compression(location: _Location, bucket: BucketDeclaration) -> dict[str, bytes]:
+    try:
+        compression = read_compression(
+            bucket.compression, compress_encrypted=bucket.compress_encrypted
+        )
+    except InvalidField as error:
+        raise location.error(error.path, error.reason) from None
+    values = {
+        QUOTA: _quota(bucket),
+        RATE_LIMITS: read_rate_limits(dict(bucket.rate_limits)),
+        COMPRESSION: compression,
+    }
+    return {name: encode_configuration(it) for name, it in values.items() if it is not None}
+
+
+def _quota(declared: BucketDeclaration | AccountDeclaration) -> BucketQuota | None:
+    quota = BucketQuota(max_bytes=declared.quota_bytes, max_objects=declared.quota_objects)
+    return None if quota == BucketQuota() else quota
 
 
 def _restrictions(
@@ -297,7 +328,27 @@ def _user(
         if unknown := [name for name in user.groups if name.lower() not in groups]:
             raise ValueError(f"there is no group named {unknown[0]!r}. Add it to declare.groups")
     policies = _resolve_policy_names(user.policies, settings)
-    return DeclaredUser(user.name, _key(location, user, used_keys), policies, user.groups)
+    key, rates = _key(location, user, used_keys), read_rate_limits(dict(user.rate_limits))
+    limits: dict[EntityKind[Any], object] = {} if rates is None else {USER_RATE_LIMITS: rates}
+    return DeclaredUser(user.name, key, policies, user.groups, limits)
+
+
+def _account(
+    location: _Location, account: AccountDeclaration, settings: Settings
+) -> DeclaredAccount:
+    ids = {user.name: user.canonical_id for user in settings.auth.configured_users()}
+    if account.name not in ids:
+        raise location.error(
+            "name",
+            f"the settings have no account with this name. Use one of {', '.join(ids)}, or add "
+            "the account to auth.users",
+        )
+    values: dict[EntityKind[Any], object] = {
+        ACCOUNT_QUOTA: _quota(account),
+        ACCOUNT_RATE_LIMITS: read_rate_limits(dict(account.rate_limits)),
+    }
+    limits = {kind: value for kind, value in values.items() if value is not None}
+    return DeclaredAccount(account.name, ids[account.name], limits)
 
 
 def _key(location: _Location, user: UserDeclaration, used_keys: set[str]) -> NewAccessKey | None:

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from rucket.config.section import Section
+from rucket.model.buckets.rate_limits import RATE_MAX
 from rucket.service.identity.iam_validation import LONG_NAME, SHORT_NAME
 from rucket.state.iam.quotas import ATTACHED_POLICIES_MAX, GROUPS_PER_USER_MAX
 from rucket.validation.declared_buckets import DEFAULT_EVENTS, QUOTA_MAX, read_name
@@ -93,6 +94,22 @@ class NotificationDeclaration(Section):
     suffix: str = ""
 
 
+class RateLimitsDeclaration(Section):
+    """The ``rate_limits`` of a bucket, a user or an account. Used by the maintenance process.
+
+    Attributes:
+        read_requests_per_s: maximum rate of read requests on each node.
+        write_requests_per_s: maximum rate of write requests on each node.
+        read_bytes_per_s: maximum download rate on each node.
+        write_bytes_per_s: maximum upload rate on each node.
+    """
+
+    read_requests_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
+    write_requests_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
+    read_bytes_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
+    write_bytes_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
+
+
 class BucketDeclaration(Section):
     """``[[declare.buckets]]``. Used by the maintenance process.
 
@@ -124,6 +141,9 @@ class BucketDeclaration(Section):
         bucket_key_enabled: the ``BucketKeyEnabled`` flag of the default encryption.
         quota_bytes: maximum total size of all versions and unfinished uploads.
         quota_objects: maximum number of versions and unfinished uploads.
+        compression: compression of new objects. Default: `storage.compression` decides.
+        compress_encrypted: also compress encrypted objects. Requires ``compression = "zstd"``.
+        rate_limits: rate limits of the bucket.
         notifications: notification rules.
     """
 
@@ -148,6 +168,9 @@ class BucketDeclaration(Section):
     bucket_key_enabled: bool = False
     quota_bytes: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
     quota_objects: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
+    compression: Literal["zstd", "none"] | None = None
+    compress_encrypted: bool = False
+    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
     notifications: tuple[NotificationDeclaration, ...] = ()
 
     @model_validator(mode="after")
@@ -216,6 +239,7 @@ class UserDeclaration(Section):
         secret_key_file: file that contains the secret key.
         policies: names of up to 10 declared or built-in policies to attach.
         groups: names of up to 10 declared groups to join.
+        rate_limits: rate limits of the user.
     """
 
     name: Annotated[str, AfterValidator(_user_name)]
@@ -225,6 +249,7 @@ class UserDeclaration(Section):
     secret_key_file: Path | None = None
     policies: tuple[str, ...] = Field(default=(), max_length=ATTACHED_POLICIES_MAX)
     groups: tuple[str, ...] = Field(default=(), max_length=GROUPS_PER_USER_MAX)
+    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -236,6 +261,22 @@ class UserDeclaration(Section):
         return self
 
 
+class AccountDeclaration(Section):
+    """``[[declare.accounts]]``. Used by the maintenance process.
+
+    Attributes:
+        name: ``root``, or the name of a user in ``[[auth.users]]``.
+        quota_bytes: maximum total size of the account's buckets.
+        quota_objects: maximum number of versions and unfinished uploads in the account's buckets.
+        rate_limits: rate limits that all users of the account share.
+    """
+
+    name: str
+    quota_bytes: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
+    quota_objects: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
+    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
+
+
 class DeclareSettings(Section):
     """``[declare]``. Used by the maintenance process.
 
@@ -244,14 +285,16 @@ class DeclareSettings(Section):
         policies: managed policies to create.
         groups: IAM groups to create.
         users: IAM users to create.
+        accounts: limits to set for the accounts in the settings.
     """
 
     buckets: tuple[BucketDeclaration, ...] = ()
     policies: tuple[PolicyDeclaration, ...] = ()
     groups: tuple[GroupDeclaration, ...] = ()
     users: tuple[UserDeclaration, ...] = ()
+    accounts: tuple[AccountDeclaration, ...] = ()
 
     @property
     def is_empty(self) -> bool:
         """Whether nothing is declared."""
-        return not (self.buckets or self.policies or self.groups or self.users)
+        return not (self.buckets or self.policies or self.groups or self.users or self.accounts)

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
+from rucket.model.bucket_settings import BUCKET_SETTINGS
+from rucket.model.buckets.compression import COMPRESSION
+from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import IMPORT
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
@@ -139,12 +141,15 @@ def without_repeated_grants(
 
 
 def required_cluster_version(snapshot: Snapshot) -> int:
-    """Returns the cluster version required by an index's entities and imports, or else 0."""
+    """Returns the cluster version required by an index's entities and buckets, or else 0."""
     versions = [
         kind.since_version
         for number, kind in KINDS.items()
         if snapshot.scan(Table.ENTITIES, kind_prefix(number), prefix_end(kind_prefix(number)), 1)
     ]
-    if any(buckets_with(snapshot, IMPORT)):
-        versions.append(IMPORTS_VERSION)
+    versions += [
+        BUCKET_SETTINGS[name].since_version
+        for name in (IMPORT, RATE_LIMITS, COMPRESSION)
+        if any(buckets_with(snapshot, name))
+    ]
     return max(versions, default=0)

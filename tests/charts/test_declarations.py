@@ -15,7 +15,9 @@ _DECLARE = {
     "buckets": [
         {"name": "photos", "quota_bytes": 10**12, "lifecycle": {"Rules": [_RULE]}},
         {"name": "site", "anonymous": "read", "tags": {"Team": "web"}},
+        {"name": "logs", "compression": "zstd", "rate_limits": {"read_bytes_per_s": 10**9}},
     ],
+    "accounts": [{"name": "root", "rate_limits": {"write_bytes_per_s": "1GiB"}}],
     "policies": [{"name": "read", "document": {"Version": "2012-10-17", "Statement": [_READ]}}],
     "groups": [{"name": "readers", "policies": ["read"]}],
     "users": [
@@ -55,7 +57,9 @@ def test_the_server_reads_the_declared_keys_from_the_mounted_secrets(render, tmp
     assert [sorted(each.documents) for each in declared.buckets] == [
         ["lifecycle", "quota"],
         ["policy", "tagging"],
+        ["compression", "rate-limits"],
     ]
+    assert [it.write_bytes_per_s for it in declared.accounts[0].limits.values()] == [1024**3]
 
 
 @pytest.mark.parametrize(

@@ -58,12 +58,13 @@ extraObjects: []
 # Buckets and identities to create if they are missing. Nothing is deleted or overwritten.
 # See docs/guides/declarations.md. The entries have the keys of [declare] in docs/reference/settings.md.
 declare:
-  buckets: [] # - {name: photos, versioning: true, quota_bytes: 100GiB}
+  buckets: [] # - {name: photos, versioning: true, quota_bytes: 100GiB, compression: zstd}
   policies: [] # - {name: photos-read, document: {Version: "2012-10-17", Statement: [...]}}
   groups: [] # - {name: readers, policies: [photos-read]}
   # A user's key comes from a Secret with the keys access_key and secret_key. accessKeyField and secretKeyField
   # select other keys of the Secret, and access_key gives the access key directly.
   users: [] # - {name: app, existingSecret: app-s3, policies: [readwrite], groups: [readers]}
+  accounts: [] # - {name: root, quota_bytes: 1TiB, rate_limits: {write_requests_per_s: 500}}
 
 # Scheduled backups. See docs/guides/backup.md. Put other keys of [backup] in `settings`.
 backup:

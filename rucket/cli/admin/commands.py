@@ -10,6 +10,7 @@ from rucket.cli.admin import (
     devices,
     events,
     jobs,
+    limits,
     master_keys,
     monitoring,
     objects,
@@ -51,6 +52,9 @@ app.add_typer(service_keys.app)
 app.add_typer(sessions.app)
 app.add_typer(buckets.app)
 app.add_typer(quotas.app)
+app.add_typer(limits.account_quotas)
+app.add_typer(limits.rates)
+app.add_typer(limits.compression)
 app.add_typer(objects.app)
 app.add_typer(policies.app)
 app.add_typer(buckets.replication)

@@ -27,43 +27,40 @@ _NO_LIMIT: Final = "none"
 BucketArgument: TypeAlias = Annotated[
     str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")
 ]
+SizeOption: TypeAlias = Annotated[
+    str | None,
+    typer.Option(
+        "--size",
+        metavar="SIZE",
+        help="Maximum size, such as 500GiB. Use 'none' to remove the limit.",
+    ),
+]
+ObjectsOption: TypeAlias = Annotated[
+    str | None,
+    typer.Option(
+        "--objects", metavar="N", help="Maximum number of objects. Use 'none' to remove the limit."
+    ),
+]
+
+USAGE_COLUMNS: Final[dict[str, Column]] = {
+    "BYTES": lambda each: _usage(each["used_bytes"], each["max_bytes"]),
+    "OBJECTS": lambda each: _usage(each["used_objects"], each["max_objects"]),
+}
 
 
 @app.command("set")
 def set_quota(
     bucket: BucketArgument,
     *,
-    size: Annotated[
-        str | None,
-        typer.Option(
-            "--size",
-            metavar="SIZE",
-            help="Maximum size, such as 500GiB. Use 'none' to remove the limit.",
-        ),
-    ] = None,
-    objects: Annotated[
-        str | None,
-        typer.Option(
-            "--objects",
-            metavar="N",
-            help="Maximum number of objects. Use 'none' to remove the limit.",
-        ),
-    ] = None,
+    size: SizeOption = None,
+    objects: ObjectsOption = None,
     common: CommonOptions,
 ) -> None:
     """Set the limits of a bucket. A limit that you omit keeps its value.
 
     Old versions and unfinished multipart uploads count toward both limits.
     """
-    limits: dict[str, int | None] = {}
-    if size is not None:
-        limits["max_bytes"] = _limit(
-            "--size", parse_quantity("size_bytes", size), "a size such as 500GiB"
-        )
-    if objects is not None:
-        limits["max_objects"] = _limit("--objects", objects, "a whole number")
-    if not limits:
-        raise typer.BadParameter("specify --size, --objects or both")
+    limits = parse_quota(size, objects)
     response = common.connect().request("PUT", "buckets", bucket, "quota", body=limits)
     exit_if_json(response, common.output)
     _print([response])
@@ -92,7 +89,22 @@ def clear(bucket: BucketArgument, common: ConnectionOptions) -> None:
     typer.echo(f"removed the quota for bucket {bucket}")
 
 
-def _limit(option: str, value: object, expected: str) -> int | None:
+def parse_quota(size: str | None, objects: str | None) -> dict[str, int | None]:
+    """Converts the options of a quota to the fields of the admin API."""
+    limits: dict[str, int | None] = {}
+    if size is not None:
+        limits["max_bytes"] = parse_limit(
+            "--size", parse_quantity("size_bytes", size), "a size such as 500GiB"
+        )
+    if objects is not None:
+        limits["max_objects"] = parse_limit("--objects", objects, "a whole number")
+    if not limits:
+        raise typer.BadParameter("specify --size, --objects or both")
+    return limits
+
+
+def parse_limit(option: str, value: object, expected: str) -> int | None:
+    """Converts an option to a number, or to None if the option removes the limit."""
     if value == _NO_LIMIT:
         return None
     if isinstance(value, int | float):
@@ -109,8 +121,7 @@ def _limit(option: str, value: object, expected: str) -> int | None:
 def _print(quotas: Sequence[dict[str, Any]]) -> None:
     columns: dict[str, Column] = {
         "BUCKET": "bucket",
-        "BYTES": lambda each: _usage(each["used_bytes"], each["max_bytes"]),
-        "OBJECTS": lambda each: _usage(each["used_objects"], each["max_objects"]),
+        **USAGE_COLUMNS,
         "BYTES IN UPLOADS": lambda each: (
             "still counting" if each["is_counting"] else each["upload_bytes"]
         ),

@@ -28,12 +28,15 @@ class DeclaredItems:
     Attributes:
         buckets: The names of each bucket's declared configurations.
         policies: The document of each policy.
+        limits: The entity kind of each declared limit, and the name of its account. The name of
+            an IAM user follows a slash.
     """
 
     buckets: Mapping[str, frozenset[str]] = field(default_factory=dict)
     policies: Mapping[str, bytes] = field(default_factory=dict)
     groups: Mapping[str, DeclaredGrants] = field(default_factory=dict)
     users: Mapping[str, DeclaredGrants] = field(default_factory=dict)
+    limits: frozenset[tuple[int, str]] = frozenset()
 
 
 def declared_removal_message(item: str) -> str:

@@ -53,6 +53,7 @@ BUCKET_ADMIN_ACTIONS: Final = frozenset(
     GetBucketCompatibility GetBucketPlacement GetBucketQuota GetObjectLocation
     GetReplicationStatus IgnoreBucketAcls ImportObjects ListConflicts ResolveRegionGaps
     RestoreConflict RetryReplication SetBucketCompatibility SetBucketPlacement SetBucketQuota
+    GetBucketCompression GetBucketRateLimits SetBucketCompression SetBucketRateLimits
     """.split()
 )
 """The actions whose resource is a bucket's ARN, in lowercase."""

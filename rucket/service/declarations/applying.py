@@ -14,6 +14,7 @@ from rucket.model.errors import S3Error
 from rucket.service.audit.changes import server_task
 from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.identities import review_group, review_policy, review_user
+from rucket.service.declarations.limits import review_limits
 from rucket.service.identity.users import find_requester
 
 if TYPE_CHECKING:
@@ -65,6 +66,13 @@ def _items(
     root = find_requester(context, context.settings.users[0].name)
     assert root is not None, "the first configured user is the root user"
     return [
+        *(
+            (
+                f"account {each.name}",
+                partial(review_limits, context, each.canonical_id, each.limits),
+            )
+            for each in declarations.accounts
+        ),
         *(
             (f"bucket {each.name}", partial(review_bucket, context, root, each))
             for each in declarations.buckets

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, NoSuchEntity
+from rucket.service.declarations.limits import review_limits
 from rucket.service.declarations.plan import Review, Step
 from rucket.service.identity import iam, iam_records
 from rucket.service.identity.iam_commits import commit_writes
@@ -118,7 +119,8 @@ def review_user(context: ServiceContext, root: Requester, declared: DeclaredUser
         create = partial(iam.create_iam_user, context, root, declared.name, "/", grants, user_id)
         return Review([Step("the user", create)])
     subject = "policy attachments or group memberships"
-    review = Review(_add_missing(context, subject, grants(user.canonical_id)))
+    review = review_limits(context, user.canonical_id, declared.limits)
+    review.steps[:0] = _add_missing(context, subject, grants(user.canonical_id))
     if declared.key is not None:
         _review_key(context, user, declared.key, review)
     return review

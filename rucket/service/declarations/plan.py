@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rucket.model.buckets.configurations import ACL, OWNERSHIP, POLICY
 from rucket.model.buckets.declared_items import DeclaredGrants, DeclaredItems
@@ -14,6 +14,10 @@ if TYPE_CHECKING:
 
     from rucket.policy.access_control_list import AccessControlList
     from rucket.service.identity.user_administration import NewAccessKey
+    from rucket.state.regions.entities import EntityKind
+
+DeclaredLimits: TypeAlias = "Mapping[EntityKind[Any], object]"
+"""The values of some of the `LIMIT_KINDS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +82,16 @@ class DeclaredUser:
     key: NewAccessKey | None = None
     policies: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
+    limits: DeclaredLimits = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredAccount:
+    """The limits of an account from the configuration."""
+
+    name: str
+    canonical_id: str
+    limits: DeclaredLimits
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +102,7 @@ class Declarations:
     policies: tuple[DeclaredPolicy, ...] = ()
     groups: tuple[DeclaredGroup, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
+    accounts: tuple[DeclaredAccount, ...] = ()
 
     def by_name(self) -> DeclaredItems:
         """Returns the declarations in the form that requests are checked against."""
@@ -104,6 +119,10 @@ class Declarations:
                 )
                 for each in self.users
             },
+            frozenset(
+                {(kind.number, f"/{it.name.lower()}") for it in self.users for kind in it.limits}
+                | {(kind.number, it.name) for it in self.accounts for kind in it.limits}
+            ),
         )
 
 

@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 import msgspec
 
 from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
+from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
 from rucket.state.access.suspended_settings import suspended_settings
@@ -40,6 +42,8 @@ _BUCKET_COMMANDS: Final = {
     ),
     documents.PLACEMENT: "rucket geo bucket {} --consistency CONSISTENCY --reads READS",
     QUOTA: "rucket admin quota set {} --size SIZE",
+    RATE_LIMITS: "rucket admin rate-limit set --bucket {} LIMITS",
+    COMPRESSION: "rucket admin compression set {} ALGORITHM",
     VERSIONING: (
         "aws s3api put-bucket-versioning --bucket {} --versioning-configuration Status=STATUS"
     ),

@@ -42,7 +42,7 @@ _ENTITY_KINDS: Final = {
         # A session gets its permissions from other entities, and a bucket from its own row.
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
         *(session_kinds.KNOWN_SUBJECT, KEPT_KEY),
-        *user_facts.LIMIT_KINDS,
+        *(user_facts.USER_RATE_LIMITS, user_facts.ACCOUNT_RATE_LIMITS, user_facts.ACCOUNT_QUOTA),
         SETTING_REQUEST,  # It can only restrict, through the conflict of its setting.
     ),
     AccessEffect.REVOCATION: (

@@ -132,9 +132,8 @@ USER_KINDS: Final[dict[int, EntityKind[Any]]] = {
         USER_TAG,
         USER_ATTACHMENT,
         MEMBERSHIP,
-        *LIMIT_KINDS,
     )
-}
+} | {kind.number: kind for kind in LIMIT_KINDS}
 
 
 def stored_facts(snapshot: Snapshot, user_id: str) -> list[Entity]:

@@ -30,6 +30,27 @@ GET /_admin/v1/buckets/{name}/quota                            admin:GetBucketQu
 PUT /_admin/v1/buckets/{name}/quota                            admin:SetBucketQuota data
 DELETE /_admin/v1/buckets/{name}/quota                         admin:SetBucketQuota data
 GET /_admin/v1/quotas                                          admin:ListBucketQuotas
+GET /_admin/v1/buckets/{name}/rate-limits                      admin:GetBucketRateLimits data
+PUT /_admin/v1/buckets/{name}/rate-limits                      admin:SetBucketRateLimits data
+DELETE /_admin/v1/buckets/{name}/rate-limits                   admin:SetBucketRateLimits data
+GET /_admin/v1/buckets/{name}/compression                      admin:GetBucketCompression data
+PUT /_admin/v1/buckets/{name}/compression                      admin:SetBucketCompression data
+DELETE /_admin/v1/buckets/{name}/compression                   admin:SetBucketCompression data
+GET /_admin/v1/users/{name}/rate-limits                        admin:GetUserRateLimits
+PUT /_admin/v1/users/{name}/rate-limits                        admin:SetUserRateLimits
+DELETE /_admin/v1/users/{name}/rate-limits                     admin:SetUserRateLimits
+GET /_admin/v1/accounts/{name}/users/{user}/rate-limits        admin:GetUserRateLimits
+PUT /_admin/v1/accounts/{name}/users/{user}/rate-limits        admin:SetUserRateLimits
+DELETE /_admin/v1/accounts/{name}/users/{user}/rate-limits     admin:SetUserRateLimits
+GET /_admin/v1/accounts/{name}/rate-limits                     admin:GetAccountRateLimits
+PUT /_admin/v1/accounts/{name}/rate-limits                     admin:SetAccountRateLimits
+DELETE /_admin/v1/accounts/{name}/rate-limits                  admin:SetAccountRateLimits
+GET /_admin/v1/accounts/{name}/quota                           admin:GetAccountQuota
+PUT /_admin/v1/accounts/{name}/quota                           admin:SetAccountQuota
+DELETE /_admin/v1/accounts/{name}/quota                        admin:SetAccountQuota
+GET /_admin/v1/rate-limits                                     admin:ListRateLimits
+GET /_admin/v1/reached-limits                                  admin:ListReachedLimits
+GET /_admin/v1/account-quotas                                  admin:ListAccountQuotas
 POST /_admin/v1/policy/simulate                                admin:SimulatePolicy
 GET /_admin/v1/replication/{bucket}                            admin:GetReplicationStatus data
 POST /_admin/v1/replication/{bucket}/retry                     admin:RetryReplication data

@@ -16,6 +16,8 @@ _SETTING_ACTIONS: Final = {
     "lock": "s3:GetBucketObjectLockConfiguration",
     "lifecycle": "s3:GetLifecycleConfiguration",
     "quota": "admin:GetBucketQuota",
+    "rate-limits": "admin:GetBucketRateLimits",
+    "compression": "admin:GetBucketCompression",
     "encryption": "s3:GetEncryptionConfiguration",
     "tags": "s3:GetBucketTagging",
     "policy": "s3:GetBucketPolicy",

@@ -12,11 +12,13 @@ PAGES = [
     "/buckets",
     "/buckets/product-images",
     "/buckets/audit-archive/settings/lock",
+    "/operations/limits",
+    "/operations/limits/edit?name=root",
     *(
         f"{_SETTINGS}/{name}"
         for name in """
         versioning lifecycle lifecycle/rule quota tags policy cors cors/rule notifications
-        lifecycle/xml public-access website regions delete
+        lifecycle/xml public-access website regions delete rate-limits compression
         """.split()
     ),
 ]
@@ -76,3 +78,7 @@ def seed(server: RucketProcess) -> None:
     s3.put_bucket_lifecycle_configuration(**bucket, LifecycleConfiguration={"Rules": rules})
     with ConsoleClient(console_url(server)) as console:
         Form(console.sign_in(), f"{_SETTINGS}/quota").save(size="1", unit="MiB", objects="100000")
+        Form(console, f"{_SETTINGS}/rate-limits").save(read_bytes_per_s="200 MiB")
+        edit = "/operations/limits/edit?name=root"
+        Form(console, edit, "form=quota").save(max_bytes="2 TiB")
+        Form(console, edit, "form=account").save(write_requests_per_s="50000")

@@ -23,6 +23,8 @@ GROUPS: Final = {
         "lock": "Object Lock",
         "lifecycle": "Lifecycle",
         "quota": "Quota",
+        "rate-limits": "Rate limits",
+        "compression": "Compression",
         "encryption": "Encryption",
         "tags": "Tags",
     },

@@ -1,6 +1,6 @@
 """The Operations pages: the state of the region, its nodes, problems, metrics and jobs."""
 
-from rucket.console.pages.operations import history, jobs, nodes, overview
+from rucket.console.pages.operations import history, jobs, limits, nodes, overview
 from rucket.console.sections import NavItem, Section, get, post
 
 SECTION = Section(
@@ -21,6 +21,10 @@ SECTION = Section(
         post("/operations/jobs/{name}/pause", jobs.pause_job),
         post("/operations/jobs/{name}/resume", jobs.resume_job),
         post("/operations/jobs/{name}/start", jobs.start_job),
+        get(limits.PATH, limits.show_limits),
+        get(f"{limits.PATH}/reached", limits.list_reached),
+        get(f"{limits.PATH}/edit", limits.show_tenant),
+        post(f"{limits.PATH}/edit", limits.save_tenant),
         get("/buckets/{bucket}/size-history", history.show_bucket_size),
     ],
     navigation=[
@@ -40,6 +44,7 @@ SECTION = Section(
                 ("Problems", "/operations/problems", "triangle-alert", "admin:ListProblems"),
                 ("Metrics", "/operations/metrics", "chart-line", "admin:GetHistory"),
                 ("Jobs", "/operations/jobs", "list-checks", "admin:ListJobs"),
+                ("Limits", limits.PATH, "ban", "admin:ListRateLimits"),
             ]
         )
     ],

@@ -221,3 +221,22 @@ def test_a_stack_keeps_the_quota_and_rules_that_it_never_declared(as_root, root_
 
     assert refreshed == inputs == {"bucket": name}
     assert kind.read(name, outside, outside).state == outside
+
+
+def test_rate_limits_and_compression_are_applied_refreshed_and_removed(as_root, root_bucket):
+    kind, admin, name = BucketKind(as_root), AdminClient(as_root), root_bucket
+    rates = {"read_bytes_per_s": "1GiB"}
+    inputs = stack_inputs(name, rate_limits=rates, compression="zstd", compress_encrypted=True)
+    _, state = kind.create(inputs)
+    assert kind.read(name, state, inputs).state == inputs
+
+    admin.change_setting(f"/buckets/{name}/rate-limits", {"write_requests_per_s": 1})
+    admin.change_setting(f"/buckets/{name}/compression", {"algorithm": "none"})
+    drifted = kind.read(name, state, inputs).state
+    assert kind.diff(drifted, inputs).keys() == {"rate_limits", "compression", "compress_encrypted"}
+    state = kind.update(name, drifted, inputs)
+    assert kind.read(name, state, inputs).state == inputs
+
+    kind.update(name, state, stack_inputs(name))
+    assert admin.setting(f"/buckets/{name}/rate-limits")["read_bytes_per_s"] is None
+    assert admin.setting(f"/buckets/{name}/compression")["algorithm"] is None

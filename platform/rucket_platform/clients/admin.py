@@ -512,6 +512,19 @@ class AdminClient:
         """Change the given limits, and keep the others. None removes a limit."""
         self._request("PUT", f"/buckets/{quote(bucket, safe='')}/quota", limits)
 
+    def setting(self, path: str) -> dict[str, Any]:
+        """Return the fields of a setting. The result is empty if the release lacks the setting."""
+        try:
+            return self._request("GET", path)
+        except AdminApiError as error:
+            if error.code != "NoSuchPath":
+                raise
+            return {}
+
+    def change_setting(self, path: str, fields: Mapping[str, object]) -> None:
+        """Change the given fields of a setting, and keep the others. None removes a field."""
+        self._request("PUT", path, fields)
+
     def placement(self, bucket: str) -> dict[str, Any]:
         """Return a bucket's `home_region`, `consistency` and `reads`."""
         return self._request("GET", f"/_geo/buckets/{quote(bucket, safe='')}", base="")

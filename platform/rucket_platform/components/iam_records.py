@@ -79,6 +79,7 @@ class IamRecords:
             user.boundary,
             user.tags,
             self._layouts,
+            user.rate_limits,
         )
         opts = self._options_depending_on([*(policies or ()), user.boundary])
         resource = IamUser(f"{self._prefix}-{user.name}", args, opts)

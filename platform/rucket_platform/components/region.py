@@ -350,7 +350,14 @@ class Region(pulumi.ComponentResource):
                 "canonical_id": iam.user_id,
                 "access_keys": pulumi.Output.secret(iam.access_keys),
             }
-        args = UserArgs(user.name, user.display_name, user.email)
+        args = UserArgs(
+            user.name,
+            user.display_name,
+            user.email,
+            user.rate_limits,
+            user.quota_bytes,
+            user.quota_objects,
+        )
         resource = User(name, args, opts)
         with_user = pulumi.ResourceOptions(depends_on=[resource])
         keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))

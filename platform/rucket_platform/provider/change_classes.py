@@ -13,7 +13,7 @@ import sys
 from dataclasses import dataclass
 from enum import StrEnum
 
-from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
+from rucket_platform.topology.model import BUCKET_SETTINGS, QUOTA_LIMITS, RATES, ROUTING_SETTINGS
 
 
 class ChangeClass(StrEnum):
@@ -155,7 +155,8 @@ CHANGES = (
             f"{_REGION}.buckets[]",
             "name",
             "force_destroy",
-            *(name for name in BUCKET_SETTINGS if name != "notifications"),
+            *(name for name in BUCKET_SETTINGS if name not in ("notifications", "rate_limits")),
+            *(f"rate_limits.{rate}" for rate in RATES),
             *(f"notifications[].{key}" for key in ("target", "events", "prefix", "suffix")),
         ),
         _IN_PLACE,
@@ -186,6 +187,8 @@ CHANGES = (
             "access_keys",
             "policy",
             "regions",
+            *QUOTA_LIMITS,
+            *(f"rate_limits.{rate}" for rate in RATES),
         ),
         _IN_PLACE,
         "`up` creates, updates and deletes users and keys to match the stack file. A user who "

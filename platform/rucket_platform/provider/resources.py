@@ -500,6 +500,9 @@ class UserArgs:
     user: str
     display_name: str | None = None
     email: str | None = None
+    rate_limits: Mapping[str, int] | None = None
+    quota_bytes: int | None = None
+    quota_objects: int | None = None
 
 
 class User(_Resource[UserArgs]):
@@ -519,6 +522,7 @@ class IamUserArgs:
     boundary: str | None = None
     tags: Mapping[str, str] | None = None
     layouts: list[dict[str, Any]] | None = None
+    rate_limits: Mapping[str, int] | None = None
 
 
 class IamUser(_Resource[IamUserArgs]):

@@ -34,6 +34,7 @@ _StorageClass = Literal[
     "GLACIER",
     "DEEP_ARCHIVE",
 ]
+_Size = Annotated[Any, WithJsonSchema({"anyOf": [{"type": "integer"}, {"type": "string"}]})]
 
 
 class Section(BaseModel):
@@ -183,6 +184,19 @@ class Copies(Section):
     """Change this number to replace the secret keys that the regions use for copying."""
 
 
+class RateLimits(Section):
+    """The rates that each node allows. An omitted rate has no limit."""
+
+    read_requests_per_s: Integer | None = None
+    """The maximum number of read requests per second."""
+    write_requests_per_s: Integer | None = None
+    """The maximum number of write requests per second."""
+    read_bytes_per_s: _Size | None = None
+    """The maximum download rate, such as `50MiB`."""
+    write_bytes_per_s: _Size | None = None
+    """The maximum upload rate, such as `50MiB`."""
+
+
 class Bucket(Section):
     """A bucket. Settings that have never been declared are left unchanged on the server."""
 
@@ -223,12 +237,16 @@ class Bucket(Section):
     """The bucket's tags, as a mapping from key to string."""
     notifications: Sequence[Notification] | None = None
     """The notification rules. They replace all other rules of the bucket."""
-    quota_bytes: (
-        Annotated[Any, WithJsonSchema({"anyOf": [{"type": "integer"}, {"type": "string"}]})] | None
-    ) = None
+    quota_bytes: _Size | None = None
     """The maximum total size of all versions and unfinished uploads, such as `100GiB`."""
     quota_objects: Integer | None = None
     """The maximum number of versions and unfinished uploads."""
+    rate_limits: RateLimits | None = None
+    """The bucket's rate limits."""
+    compression: Literal["zstd", "none"] | None = None
+    """The compression of new objects. If you remove this field, the server's default applies."""
+    compress_encrypted: Flag | None = None
+    """Also compress encrypted objects, whose size can then reveal content. Requires `zstd`."""
     home: Text | None = None
     """The name of the bucket's home region. Requires `replicate`. `up` refuses to undo a manual
     change of the home. If you remove this field, the home stays where it is."""
@@ -285,6 +303,12 @@ class User(Section):
     declared, the boundary is left as it is."""
     tags: Tags | None = None
     """The tags of an IAM user. If this field was never declared, tags are left as they are."""
+    rate_limits: RateLimits | None = None
+    """The rate limits of an IAM user, or of all users in a separate account."""
+    quota_bytes: _Size | None = None
+    """The maximum total size of a separate account's buckets, such as `1TiB`."""
+    quota_objects: Integer | None = None
+    """The maximum number of versions and unfinished uploads in a separate account's buckets."""
     regions: Texts = ()
     """At the top level, all regions that have this user. Within a region, the other regions that
     also get this user, in a stack without `replicate`. Without `replicate`, the user's groups and

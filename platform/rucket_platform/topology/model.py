@@ -36,9 +36,19 @@ SECRET_SETTINGS = (
 QUOTA_LIMITS = {"quota_bytes": "max_bytes", "quota_objects": "max_objects"}
 """The bucket settings that the admin API manages, with their names in that API."""
 
+RATES = ("read_requests_per_s", "write_requests_per_s", "read_bytes_per_s", "write_bytes_per_s")
+"""The keys of the setting `rate_limits`."""
+
+COMPRESSION_FIELDS = {"compression": "algorithm", "compress_encrypted": "compress_encrypted"}
+"""A bucket's compression settings, with their names in the admin API."""
+
+USER_LIMITS = ("rate_limits", *QUOTA_LIMITS)
+"""The limits of a user. Only a separate account has a quota."""
+
 BUCKET_SETTINGS = (
     *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
     *("encryption", "lifecycle", "cors", "website", "tags", "notifications", *QUOTA_LIMITS),
+    *("rate_limits", *COMPRESSION_FIELDS),
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 
@@ -221,6 +231,9 @@ class User:
     tags: Mapping[str, str] | None = field(default=None, hash=False)
     regions: tuple[str, ...] = ()
     is_top_level: bool = False
+    rate_limits: Mapping[str, int] | None = field(default=None, hash=False)
+    quota_bytes: int | None = None
+    quota_objects: int | None = None
 
     @property
     def is_iam(self) -> bool:

@@ -45,7 +45,7 @@ def _check_iam_user(user: User, path: str, users: list[User]) -> None:
             f"{path}.name",
             f"{user.name!r} is not a valid name (use 1 to 64 letters, digits and _+=,.@-)",
         )
-    for key in ("display_name", "email"):
+    for key in ("display_name", "email", "quota_bytes", "quota_objects"):
         if getattr(user, key) is not None:
             raise TopologyError(
                 f"{path}.{key}",

@@ -4,8 +4,8 @@ The resource's ID is the user's name. The server generates the keys and reveals 
 once, so the stack's state and its `KeyBackup` are the only records of them. A key that is in
 neither record is left unchanged.
 
-Attachments, the boundary and tags are managed only if they are declared, or were declared at the
-last update. Otherwise, any values that were set manually are left unchanged.
+Attachments, the boundary, tags and rate limits are managed only if they are declared, or were
+declared at the last update. Otherwise, any values that were set manually are left unchanged.
 """
 
 from __future__ import annotations
@@ -13,7 +13,9 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.iam import POLICY_NAME, IamClient
+from rucket_platform.clients.limit_state import Limits
 from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.provider.iam.attributes import Permissions, apply_tags, tags_of
 from rucket_platform.provider.iam.record import require_managed
@@ -39,7 +41,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
     from rucket_platform.clients.iam import IamUserRecord
 
-_OPTIONAL = ("policies", "boundary", "tags")
+_OPTIONAL = ("policies", "boundary", "tags", "rate_limits")
 
 
 class IamUserKind(ResourceKind):
@@ -90,7 +92,10 @@ class IamUserKind(ResourceKind):
                 record = iam.find_user(resource_id)
                 if record is None or record.path != IAM_PATH:
                     return None
-                optional = _observe(iam, record, _declared(state) | _declared(inputs))
+                managed = _declared(state) | _declared(inputs)
+                optional = _observe(iam, record, managed)
+            if "rate_limits" in managed:
+                optional |= self._limits(resource_id).observe(managed)
         except ServerUnreachable:
             if not state:
                 raise
@@ -118,7 +123,10 @@ class IamUserKind(ResourceKind):
             require_managed(
                 "IAM user", resource_id, stored_name, is_managed=record.path == IAM_PATH
             )
-            _apply(iam, record, inputs, _declared(state) | _declared(inputs))
+            managed = _declared(state) | _declared(inputs)
+            _apply(iam, record, inputs, managed)
+            if "rate_limits" in managed:
+                self._limits(resource_id).configure({"rate_limits": inputs.get("rate_limits")})
             keys = self._known_keys(state, inputs, record)
             if len(keys) < count:
                 report_unmanaged(resource_id, keys, record.access_key_ids)
@@ -137,10 +145,15 @@ class IamUserKind(ResourceKind):
                 iam.delete_user(resource_id)
 
     def reset(self, name: str, settings: Collection[str]) -> None:
-        """Remove the user's `policies`, `boundary` or `tags`."""
+        """Remove the user's `policies`, `boundary`, `tags` or `rate_limits`."""
         with self._iam() as iam:
             if (record := iam.find_user(name)) is not None and record.path == IAM_PATH:
                 _apply(iam, record, {"policy": record.policy}, set(settings))
+                if "rate_limits" in settings:
+                    self._limits(name).configure({"rate_limits": None})
+
+    def _limits(self, name: str) -> Limits:
+        return Limits.of_user(AdminClient(require_connection(self._connection)), name, is_iam=True)
 
     def _known_keys(
         self, state: Properties, inputs: Properties, record: IamUserRecord
@@ -163,7 +176,7 @@ def _observe(iam: IamClient, record: IamUserRecord, managed: set[str]) -> Proper
         "boundary": permissions.boundary(record.description),
         "tags": tags_of(record.description),
     }
-    return {key: observed[key] for key in managed}
+    return {key: observed[key] for key in managed & observed.keys()}
 
 
 def _apply(iam: IamClient, record: IamUserRecord, inputs: Properties, managed: set[str]) -> None:

@@ -20,7 +20,14 @@ if TYPE_CHECKING:
 _NEVER_RESET: Final = ("versioning", "home")
 """Suspended versioning would let writes destroy objects, and a bucket always has a home."""
 
-_USER_SETTINGS: Final = ("boundary", "policies", "tags")
+_USER_SETTINGS: Final = (
+    "boundary",
+    "policies",
+    "quota_bytes",
+    "quota_objects",
+    "rate_limits",
+    "tags",
+)
 _LAYOUT_KINDS: Final = {
     "users": Kind.USER,
     "accounts": Kind.ACCOUNT,

@@ -13,6 +13,7 @@ from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
+from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.plan.ledger import Kind
 from rucket_platform.provider.plan.observation import IAM_KINDS, copy_link
@@ -45,6 +46,8 @@ def carry_out(
     match removal.action:
         case Action.RESET_SETTINGS if entry.kind is Kind.BUCKET:
             _reset_bucket(entry.name, removal.parts, region, peers)
+        case Action.RESET_SETTINGS if entry.kind is Kind.ACCOUNT:
+            UserKind(region).reset(entry.name, removal.parts)
         case Action.RESET_SETTINGS:
             IamUserKind(region).reset(entry.name, removal.parts)
         case Action.REVOKE_KEYS:

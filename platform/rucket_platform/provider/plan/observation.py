@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from rucket_platform.clients.boto_transport import send_through
 from rucket_platform.clients.bucket_state import observe
 from rucket_platform.clients.iam import IamClient
+from rucket_platform.clients.limit_state import Limits
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused
 from rucket_platform.provider.contents.bucket_routing import ROUTING_DEFAULTS
@@ -91,7 +92,7 @@ class _Reader:
             case Kind.BUCKET:
                 return self._find_bucket(entry, in_full=in_full)
             case Kind.ACCOUNT:
-                return self._find_account(entry.name)
+                return self._find_account(entry, in_full=in_full)
             case Kind.USER:
                 return self._find_user(entry, in_full=in_full)
             case Kind.COPY_KEY:
@@ -119,12 +120,23 @@ class _Reader:
             )
         return found
 
-    def _find_account(self, name: str) -> Found | None:
+    def _find_account(self, entry: Entry, *, in_full: bool) -> Found | None:
+        name = entry.name
         record = self._admin.find_user(name)
         if record is None or record.source == "config":
             return None
         owned = (key for key, bucket in self._buckets.items() if bucket["owner"] == name)
-        return Found(key_ids=record.access_key_ids, users=tuple((Kind.BUCKET, it) for it in owned))
+        limits = self._limits(entry) if in_full else {}
+        return Found(
+            key_ids=record.access_key_ids,
+            users=tuple((Kind.BUCKET, it) for it in owned),
+            declaration={key: it for key, it in limits.items() if it not in (None, {})},
+            absent_settings=tuple(key for key, it in limits.items() if it in (None, {})),
+        )
+
+    def _limits(self, entry: Entry) -> dict[str, Any]:
+        limits = Limits.of_user(self._admin, entry.name, is_iam=entry.kind is Kind.USER)
+        return limits.observe(entry.settings)
 
     def _find_user(self, entry: Entry, *, in_full: bool) -> Found | None:
         record = self._iam.find_user(entry.name)
@@ -139,6 +151,7 @@ class _Reader:
             "policies": permissions.attached(),
             "boundary": permissions.boundary(record.description),
             "tags": tags_of(record.description),
+            **self._limits(entry),
         }
         absent = tuple(name for name in entry.settings if not fields[name])
         return Found(

@@ -1,14 +1,18 @@
 """Fails if the server gains a bucket setting that a stack neither declares nor excludes."""
 
+from rucket.model.buckets.compression import BucketCompression
 from rucket.model.buckets.configurations import BucketPlacement
 from rucket.model.buckets.quotas import BucketQuota
+from rucket.model.buckets.rate_limits import RateLimits
 from rucket.wire.admin.api import ROUTES
 from rucket.wire.s3.routing import _TABLE, Level
 from rucket_platform import Bucket
 from rucket_platform.topology.model import (
     BUCKET_SETTINGS,
+    COMPRESSION_FIELDS,
     PLACEMENT_FIELDS,
     QUOTA_LIMITS,
+    RATES,
     ROUTING_SETTINGS,
 )
 
@@ -28,6 +32,8 @@ DECLARED = {
     "PutObjectLockConfiguration": ["object_lock"],
     "PutPublicAccessBlock": ["public_access_block"],
     "PUT /_admin/v1/buckets/{name}/quota": QUOTA_LIMITS,
+    "PUT /_admin/v1/buckets/{name}/rate-limits": ["rate_limits"],
+    "PUT /_admin/v1/buckets/{name}/compression": COMPRESSION_FIELDS,
     "PUT /_geo/buckets/{name}": PLACEMENT_FIELDS,
 }
 EXCLUDED = {
@@ -62,3 +68,5 @@ def test_every_declarable_setting_is_a_stack_field_that_the_provider_applies():
 def test_every_field_of_the_admin_settings_is_declarable():
     assert {*PLACEMENT_FIELDS.values()} == {*BucketPlacement.__struct_fields__}
     assert {*QUOTA_LIMITS.values()} == {*BucketQuota.__struct_fields__}
+    assert {*COMPRESSION_FIELDS.values()} == {*BucketCompression.__struct_fields__}
+    assert RateLimits.__struct_fields__ == RATES

@@ -118,7 +118,8 @@ def test_the_walk_reaches_fields_in_lists_and_optional_sections():
     paths = set(field_paths())
 
     assert {"bind", "settings", "tls.key", "regions[].nodes[].devices[].path"} <= paths
-    leaves = {name.replace("notifications", "notifications[].target") for name in BUCKET_SETTINGS}
+    nested = {"notifications": "[].target", "rate_limits": ".read_bytes_per_s"}
+    leaves = {name + nested.get(name, "") for name in BUCKET_SETTINGS}
     assert {f"regions[].buckets[].{name}" for name in leaves} <= paths
     assert not {"regions", "tls"} & paths
 

@@ -100,6 +100,8 @@ def _run(options: argparse.Namespace) -> int:
         },
         "storage.lifecycle": {"day_s": options.lifecycle_day_s, "interval_s": 1},
     }
+    if options.compress:
+        settings["storage.compression"] = {"enabled": True, "compress_encrypted": True}
     users = required_users(options.workers)
     with selected_target(options, progress, settings=settings, users=users) as server:
         target = with_owner_details(server)
@@ -294,6 +296,11 @@ def _parser() -> argparse.ArgumentParser:
         action="store_true",
         help="omit the tests that need encryption keys, short lifecycle days, additional storage "
         "classes or fixed bucket names",
+    )
+    run.add_argument(
+        "--compress",
+        action="store_true",
+        help="make the local server compress all objects, including those with SSE-S3",
     )
     add_options(run)
     add_exploration(

@@ -119,6 +119,7 @@ _UNPUBLISHED_CALLERS = {
     "cluster/blobs/replicated_blobs.py",
     "cluster/blobs/write_quorum.py",
     "service/blob_batching.py",
+    "service/s3/compressing.py",
     "service/s3/content_moving.py",
     "service/geo/refetch/fetching.py",
     "service/s3/ingest.py",

@@ -7,6 +7,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.records import BucketStatistics
 from rucket.observe.metrics.server_metrics import StoredCounts
 from rucket.ports.index import Table
+from rucket.state.compression_totals import compression_totals
 from rucket.state.rows import STATISTICS, TRANSFERS_ID, bucket_prefix
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
@@ -51,5 +52,6 @@ class UsageCounter:
                     totals.size_bytes,
                     totals.upload_count,
                     totals.noncurrent_size_bytes,
+                    self._index.read(compression_totals).saved_bytes,
                 )
             start = rows[-1][0] + b"\0"

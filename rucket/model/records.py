@@ -48,12 +48,38 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=False):
     """Base class of all encodable records."""
 
 
+class Compression(Record, frozen=True):
+    """Describes an extent that fills its blob with zstd frames.
+
+    See `rucket.service.compressed_extents`.
+
+    Attributes:
+        original_size_bytes: the size that the extent would have without compression. If the object
+            is encrypted, this includes the authentication tags.
+        frame_size_bytes: the size of the plaintext in each frame, which bounds a reader's memory.
+        stream_id: the ID with which the frames are encrypted. Empty if the object is not encrypted.
+    """
+
+    original_size_bytes: SizeBytes
+    frame_size_bytes: Annotated[int, msgspec.Meta(ge=1024, le=1024 * 1024)]
+    stream_id: bytes = b""
+
+
 class Extent(Record, frozen=True):
-    """A contiguous range of object data: `size_bytes` bytes at `offset` in a blob."""
+    """A contiguous range of object data: `size_bytes` bytes at `offset` in a blob.
+
+    Rows omit `compression` if it is None (`rucket.state.rows`).
+    """
 
     blob_id: bytes
     size_bytes: int
     offset: int = 0
+    compression: Compression | None = None
+
+    @property
+    def original_size_bytes(self) -> int:
+        """The size that the extent would have without compression."""
+        return self.size_bytes if self.compression is None else self.compression.original_size_bytes
 
     def moved_to(self, blob_id: bytes) -> Extent:
         """Returns the extent for a copy of the stored bytes that fills another blob."""
@@ -65,6 +91,16 @@ class Content(Record, frozen=True):
 
     inline: bytes | None = None
     extents: tuple[Extent, ...] = ()
+
+    @property
+    def is_compressed(self) -> bool:
+        """Whether any extent is compressed."""
+        return any(extent.compression is not None for extent in self.extents)
+
+    @property
+    def original_size_bytes(self) -> int:
+        """The size that the stored data would have without compression."""
+        return len(self.inline or b"") + sum(extent.original_size_bytes for extent in self.extents)
 
 
 class Checksum(Record, frozen=True):

@@ -188,6 +188,14 @@ class Blobs(DeviceBlobStore, Protocol):
         """
         ...
 
+    def space_factor(self, size_bytes_expected: int | None) -> float:
+        """Returns the disk space for each byte of a blob that is created with this size.
+
+        The result includes replicas or parity, and assumes that all nodes are up. Does not block.
+        """
+        del size_bytes_expected
+        return 1.0
+
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
         """Whether a blob's device serves the given storage class.
 

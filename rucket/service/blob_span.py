@@ -9,6 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.disk import Buffer
+    from rucket.service.compressed_extents import CompressedData
 
 
 class PieceOpener(Protocol):
@@ -29,6 +30,7 @@ class BlobSpan(msgspec.Struct, frozen=True):
     Attributes:
         extent_end: Where the object's data ends in the blob. This is usually the blob's size.
         chunk_size_bytes: The unit in which `opener` decrypts.
+        compressed: Set if the blob is compressed. The range then refers to its plaintext.
     """
 
     blob_id: BlobId
@@ -37,3 +39,4 @@ class BlobSpan(msgspec.Struct, frozen=True):
     opener: PieceOpener | None = None
     extent_end: int = 0
     chunk_size_bytes: int = 1
+    compressed: CompressedData | None = None

@@ -9,7 +9,8 @@ Data is never padded.
 
 Pieces are aligned to multiples of the piece size within a blob, so partial blocks are read only at
 the start and end of a range. A blob reader is closed after its last piece, or by
-`ContentStream.aclose`. Erasure-coded blobs are read through `rucket.service.streamed_spans`.
+`ContentStream.aclose`. Erasure-coded blobs are read through `rucket.service.streamed_spans`,
+unless they are compressed (`rucket.service.compressed_extents`).
 """
 
 from __future__ import annotations
@@ -22,10 +23,11 @@ import msgspec
 
 from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
-from rucket.model.objects.part_lookup import INDEXED_COUNT_MIN, start_offsets
+from rucket.model.objects.part_lookup import INDEXED_COUNT_MIN, extent_offsets
 from rucket.ports.disk import Buffer
 from rucket.service.blob_span import BlobSpan
 from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.compressed_extents import CompressedData
 from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 
@@ -78,17 +80,21 @@ def blob_spans(content: Content, span: ByteSpan) -> list[BlobSpan]:
     spans: list[BlobSpan] = []
     start, extents = 0, content.extents
     if len(extents) >= INDEXED_COUNT_MIN:
-        starts = start_offsets(extents)
+        starts = extent_offsets(extents)
         position = bisect_right(starts, span.offset) - 1
         start, extents = starts[position], extents[position : bisect_left(starts, span.end)]
     for extent in extents:
+        size_bytes = extent.size_bytes if extent.compression is None else extent.original_size_bytes
         first = max(span.offset, start)
-        end = min(span.end, start + extent.size_bytes)
-        if first < end:
+        end = min(span.end, start + size_bytes)
+        if first < end and extent.compression is not None:
+            blob_id, data = BlobId(extent.blob_id), CompressedData.unencrypted(extent)
+            spans.append(BlobSpan(blob_id, first - start, end - first, compressed=data))
+        elif first < end:
             offset = extent.offset + first - start
             extent_end = extent.offset + extent.size_bytes
             spans.append(BlobSpan(BlobId(extent.blob_id), offset, end - first, None, extent_end))
-        start += extent.size_bytes
+        start += size_bytes
     return spans
 
 
@@ -121,7 +127,7 @@ async def open_content(
         piece = cursor.next_piece_cached()
         if piece is not None:
             return piece
-        if streams is None or not streams.supports(spans[0].blob_id):
+        if streams is None or spans[0].compressed or not streams.supports(spans[0].blob_id):
             device = cursor.device
             reading = tasks.run_cacheable_on_device(device, cursor.next_piece)
             return await tasks.await_device(device, reading)
@@ -356,6 +362,8 @@ class _BlobCursor:
         """Removes and returns the leading unread ranges that can be streamed. Does not block."""
         spans = []
         while self._reader is None and self._spans and streams.supports(self._spans[0].blob_id):
+            if self._spans[0].compressed is not None:
+                break
             spans.append(self._spans.popleft())
         return spans
 
@@ -380,12 +388,19 @@ class _BlobCursor:
     def next_piece_cached(self) -> Piece | None:
         """A non-blocking variant of `next_piece`.
 
-        Returns None if the piece is not cached, or if it is encrypted and large.
+        Returns None if the piece is not cached, or if it is large and must be decoded.
         """
         size_bytes = self._next_size_bytes()
         span = self._spans[0]
         if span.opener is not None and size_bytes > PIECE_SIZE_BYTES:
             return None
+        if span.compressed is not None:
+            plain = span.compressed.read_cached(
+                self._blobs, span.offset + self._position, size_bytes
+            )
+            if plain is not None:
+                self._advance(size_bytes)
+            return plain
         if self._reader is None:
             reader = self._blobs.open_cached(span.blob_id)
             if reader is None:
@@ -413,7 +428,9 @@ class _BlobCursor:
             self._reader = None
 
     def _open(self, span: BlobSpan, offset: int, size_bytes: int) -> BlobReader:
-        if self._reader is None:
+        if self._reader is None and span.compressed is not None:
+            self._reader = span.compressed.open_at(self._blobs, span.offset + span.size_bytes)
+        elif self._reader is None:
             self._reader = self._blobs.open_at(span.blob_id, offset, size_bytes)
             if self._reader.size_bytes < span.offset + span.size_bytes:
                 detail = (

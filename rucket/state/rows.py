@@ -224,17 +224,33 @@ class _ObjectCodec(Codec[ObjectMetadata]):
         return self._prefix + _encoder.encode(_stored_fields(record))
 
 
+class _ContentCodec(Codec[Content]):
+    """A codec for contents that omits `Extent.compression` from uncompressed extents."""
+
+    @override
+    def encode(self, record: Content) -> bytes:
+        extents: list[object] = []
+        # Every write passes here, and a comprehension would cost a function call.
+        for each in record.extents:
+            is_plain = each.compression is None
+            extents += [(each.blob_id, each.size_bytes, each.offset) if is_plain else each]
+        return self._prefix + _encoder.encode((record.inline, extents))
+
+
 class EmbeddingCodec(Codec[T]):
-    """A codec for records that contain a version, which it encodes as `_ObjectCodec` does."""
+    """A codec for records that contain a version or a content, which it encodes as their rows."""
 
     @override
     def encode(self, record: T) -> bytes:
         assert isinstance(record, msgspec.Struct), "only a record has fields"
-        values = [
-            _stored_fields(each) if isinstance(each, ObjectMetadata) else each
-            for each in msgspec.structs.astuple(record)
-        ]
+        values = [_embedded(each) for each in msgspec.structs.astuple(record)]
         return self._prefix + _encoder.encode(values)
+
+
+def _embedded(value: object) -> object:
+    if isinstance(value, Content):
+        return msgspec.Raw(CONTENT.encode(value)[1:])
+    return _stored_fields(value) if isinstance(value, ObjectMetadata) else value
 
 
 _OBJECT_BASE_FIELD_COUNT = ObjectMetadata.__struct_fields__.index("arrived_hlc")
@@ -252,7 +268,7 @@ OBJECT = _ObjectCodec(ObjectMetadata)
 OBJECT_SUMMARY = Codec(ObjectSummary)
 """Decodes an object summary from a row written by `OBJECT`."""
 
-CONTENT = Codec(Content)
+CONTENT = _ContentCodec(Content)
 UPLOAD = EmbeddingCodec(MultipartUpload)
 PART = Codec(Part)
 COMPLETED_UPLOAD = Codec(CompletedUpload)

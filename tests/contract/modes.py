@@ -24,16 +24,21 @@ from tests.support.server import Credentials, RucketProcess, start_together
 
 BUCKET = "photos"
 SIZES = INLINE, SMALL, LARGE = 1000, 100_000, 1_500_000
+TEXT_SIZES = SMALL_TEXT, LARGE_TEXT = 200_000, 3_000_000
+"""Objects of these sizes compress to a half, so that the larger one is still erasure-coded."""
 MASTER_KEY = "5a" * 32
 LAST_RELEASE = "3a9c29a"
 WAIT_S = 120.0
 FAILURES = (BotoCoreError, ClientError)
 
 _TIMERS = QUICK_REBALANCING | {"rucket.daemon.telemetry.monitor.INTERVAL_S": 0.5}
+_COMPRESSION = {"enabled": True, "compress_encrypted": True}
 _ONCE = Config(retries={"total_max_attempts": 1}, read_timeout=30)
 
 
 def body_of(key, size_bytes):
+    if size_bytes in TEXT_SIZES:
+        return random.Random(key).randbytes(size_bytes // 2).hex().encode()
     return random.Random(key).randbytes(size_bytes)
 
 
@@ -65,6 +70,7 @@ class Deployment:
         server.config["server"]["workers"] = 1
         server.config["logging"]["log_requests"] = False
         server.config["storage"]["encryption"] = {"master_key": MASTER_KEY}
+        server.config["storage"]["compression"] = _COMPRESSION
         server.config["storage"]["assume_separate_disks"] = not can_mount()
 
     def _with_two_disks(self, servers):
@@ -94,6 +100,14 @@ class Deployment:
         self.retry(lambda: self.client().create_bucket(Bucket=BUCKET))
         self.write()
         self.write(3, ServerSideEncryption="AES256")
+        for name, size_bytes, options in (
+            ("small", SMALL_TEXT, {}),
+            ("large", LARGE_TEXT, {}),
+            ("encrypted", LARGE_TEXT, {"ServerSideEncryption": "AES256"}),
+        ):
+            self.retry(partial(self._put_once, f"text-{name}", size_bytes, options))
+        if "compression" in self.entry.config["storage"]:
+            self.await_compressed()
         iam = self.client("iam")
         iam.create_user(UserName="carol")
         key = iam.create_access_key(UserName="carol")["AccessKey"]
@@ -128,6 +142,9 @@ class Deployment:
         server.command = commit and (sys.executable, "-m", "rucket")
         server.environment = {"PYTHONPATH": str(source)} if commit else {}
         server.timers = {} if commit else dict(_TIMERS)
+        server.config["storage"]["compression"] = _COMPRESSION
+        if commit:
+            del server.config["storage"]["compression"]
 
     # --- what clients see ---------------------------------------------------------------------
 
@@ -193,6 +210,9 @@ class Deployment:
 
     def status(self):
         return self.query("admin", "status")
+
+    def await_compressed(self):
+        self.await_status(lambda status: status["compression_saved_bytes"] > LARGE_TEXT // 3)
 
     def await_status(self, is_expected):
         return wait_until(

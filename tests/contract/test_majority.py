@@ -1,4 +1,4 @@
-from tests.contract.modes import INLINE, LARGE, WAIT_S
+from tests.contract.modes import INLINE, LARGE, LARGE_TEXT, WAIT_S
 from tests.contract.promises import cells
 from tests.support.polling import wait_until
 from tests.support.runbooks import DATABASE, EMBEDDED, RECOVER, follow_runbooks
@@ -28,9 +28,9 @@ def test_a_store_recovers_from_the_loss_of_its_majority(deployment, mode, tmp_pa
     (lost,) = wait_until(lost_keys, "exactly the unreadable objects are listed", WAIT_S, 2)
     lost_sizes = {deployment.sizes[key] for key in lost}
     if mode.startswith("machine-3"):  # One of three disks holds too few fragments.
-        assert lost_sizes == {LARGE}
+        assert lost_sizes == {LARGE, LARGE_TEXT}
     elif mode.startswith(("machine-6", "machine-7")):  # Three disks may hold all three replicas.
-        assert lost_sizes.isdisjoint({INLINE, LARGE})
+        assert lost_sizes.isdisjoint({INLINE, LARGE, LARGE_TEXT})
     else:
         assert not lost
     if deployment.kind == "machine":

@@ -9,7 +9,7 @@ def test_a_backup_and_the_settings_restore_a_lost_store(deployment, tmp_path):
     deployment.populate()
     (key,) = deployment.query("admin", "master-key", "list")["keys"]
 
-    reminder = f"needs the master key with the ID {key['id']} (storage.encryption) for 3 object"
+    reminder = f"needs the master key with the ID {key['id']} (storage.encryption) for 4 object"
     assert reminder in deployment.require("backup", target, "--keep", 2)
     assert reminder in deployment.require("verify", target)
     deployment.destroy()
@@ -23,5 +23,6 @@ def test_a_backup_and_the_settings_restore_a_lost_store(deployment, tmp_path):
 
     new.sizes, new.user = deployment.sizes, deployment.user
     new.verify()
+    new.await_compressed()
     new.write(3)
     new.await_healthy()

@@ -42,6 +42,7 @@ from rucket.model.records import (
     Checksum,
     ClusterNode,
     CompletedUpload,
+    Compression,
     Conflict,
     Content,
     Extent,
@@ -381,6 +382,9 @@ def golden_bytes() -> dict[str, bytes]:
         "imported-id.v1": imported_id(ID, origin_of("source", "key"), 1_790_000_000_000, "v1"),
         "row-object.v1": rows.OBJECT.encode(METADATA),
         "row-content.v1": rows.CONTENT.encode(CONTENT),
+        "row-content-compressed.v1": rows.CONTENT.encode(
+            Content(None, (Extent(ID, 900, 0, Compression(70_032, 262_080, OTHER_ID)),))
+        ),
         "row-bucket.v1": rows.BUCKET.encode(BUCKET),
         "row-statistics.v1": rows.STATISTICS.encode(BucketStatistics(3, 1 << 40, 2)),
         "row-statistics-with-quota.v1": rows.STATISTICS.encode(

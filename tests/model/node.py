@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket.disk.os_disk import OsDisk
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
+from rucket.model.buckets.compression import DefaultCompression
+from rucket.model.feature_versions import ABANDON_BLOBS_VERSION, COMPRESSION_VERSION
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.context import GatewayContext, ServiceSettings
@@ -39,6 +40,7 @@ _SETTINGS = ServiceSettings(
     node_id="node",
     started_at_ms=0,
     inline_size_bytes_max=INLINE_SIZE_BYTES_MAX,
+    compression=DefaultCompression(enabled=True, compress_encrypted=True),
 )
 
 
@@ -142,6 +144,10 @@ class Node:
             settings=_SETTINGS,
             encryption=self._encryption,
         )
+
+    def start_compressing(self) -> None:
+        """Raises the cluster version, after which new objects are compressed."""
+        self.run(self.store.commit(RaiseClusterVersion(b"c" * 16, COMPRESSION_VERSION)))
 
     def use(self, encryption: ObjectEncryption) -> None:
         """From now on, gateways have this encryption."""

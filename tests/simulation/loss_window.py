@@ -89,6 +89,7 @@ class WatchedBlobs:
 
         self.device_of = blobs.device_of
         self.device_for = blobs.device_for
+        self.space_factor = blobs.space_factor
 
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None

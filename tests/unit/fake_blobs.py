@@ -77,6 +77,10 @@ class FakeBlobs:
         del storage_class, busy_devices
         return 0
 
+    def space_factor(self, _: int | None) -> float:
+        """See `Blobs.space_factor`."""
+        return 1.0
+
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
         """See `Blobs.is_placed_for`. Classes that end alike share a place."""
         return self.storage_classes.get(blob_id, storage_class)[-2:] == storage_class[-2:]

@@ -31,6 +31,10 @@ class OnlyDevice:
         """See `Blobs.device_for`."""
         return 0
 
+    def space_factor(self, _: int | None) -> float:
+        """See `Blobs.space_factor`."""
+        return 1.0
+
     def is_placed_for(self, _: BlobId, __: str) -> bool:
         """See `Blobs.is_placed_for`."""
         return True

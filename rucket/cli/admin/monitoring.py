@@ -40,6 +40,7 @@ def status(common: CommonOptions) -> None:
             "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
             "lag": ", ".join(lags),
             "usable": _describe_usable(overview.get("usable"), is_one_machine=bool(disks)),
+            "compression": _describe_compression(overview.get("compression_saved_bytes", 0)),
             "unencrypted": _describe_unencrypted(overview["nodes"]),
             **tolerance_fields(overview.get("tolerance")),
         }
@@ -82,6 +83,13 @@ def _print_disks(disks: list[dict[str, Any]]) -> None:
         "REASON": "reason",
     }
     print_table(disks, columns)
+
+
+def _describe_compression(saved_bytes: int) -> str:
+    size = (
+        f"{saved_bytes / _GIB:.1f} GiB" if saved_bytes >= _GIB else f"{saved_bytes / _MIB:.1f} MiB"
+    )
+    return f"saves {size} before redundancy" if saved_bytes else ""
 
 
 def _describe_unencrypted(nodes: list[dict[str, Any]]) -> str:

@@ -152,6 +152,15 @@ class ReplicatedBlobs(Blobs):
         return self._local.is_placed_for(blob_id, storage_class)
 
     @override
+    def space_factor(self, size_bytes_expected: int | None) -> float:
+        wanted = self._redundancy.fragments
+        if wanted and (size_bytes_expected or 0) >= self._redundancy.fragments_from_bytes:
+            profile = self._members.map.profile_for(wanted)
+            if profile is not None:
+                return profile.fragment_count / profile.data_count
+        return self._replica_count
+
+    @override
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         return self._local.list_ids(after, limit)
 

@@ -226,7 +226,7 @@ class Retries:
         if content is None or has_locks(version.metadata):
             return False
         try:
-            for piece in pieces_of(content):
+            for piece in pieces_of(content, metadata=version.metadata):
                 await ports.tasks.run_blocking(ports.outgoing.read_range, *piece)
         except (CorruptionError, DeviceForgottenError, FileNotFoundError) as error:
             if await ports.tasks.run_blocking(ports.outgoing.reread, pending.change) != content:

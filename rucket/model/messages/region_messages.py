@@ -163,6 +163,8 @@ class SentVersion(Record, frozen=True, tag=1):
             (`rucket.service.geo.receiving.move_guard`).
         is_acl_only: whether `metadata` is a placeholder from
             `rucket.service.geo.permissions.ended_acls`.
+        is_compressed: whether the receiver should compress the data. It is always sent
+            uncompressed.
     """
 
     bucket: int
@@ -177,6 +179,7 @@ class SentVersion(Record, frozen=True, tag=1):
     origin: str = ""
     awaited: tuple[Move, ...] = ()
     is_acl_only: bool = False
+    is_compressed: bool = False
 
 
 class SentRemoval(Record, frozen=True, tag=2):
@@ -348,6 +351,7 @@ class UploadRequest(Record, frozen=True):
         piece_size_bytes: the piece size that the sender proposes. Earlier releases leave this 0.
         layout: a hash of the encryption and the extents of the sender's replica. Both can change
             when the sender loses the version and receives it again. Earlier releases omit the hash.
+        is_compressed: see `SentVersion`.
     """
 
     name: str
@@ -355,6 +359,7 @@ class UploadRequest(Record, frozen=True):
     sender: str = ""
     piece_size_bytes: int = 0
     layout: str = ""
+    is_compressed: bool = False
 
 
 class UploadState(Record, frozen=True):

@@ -46,13 +46,22 @@ def derived(name: object, sources: tuple[object, ...], count: int, build: Callab
     return result
 
 
-def start_offsets(items: Sequence[Extent | PartSummary | Stream]) -> Sequence[int]:
+def start_offsets(items: Sequence[PartSummary | Stream]) -> Sequence[int]:
     """Returns the offset at which each item starts, followed by the total size."""
 
     def build() -> Sequence[int]:
         return list(accumulate((each.size_bytes for each in items), initial=0))
 
     return derived("offsets", (items,), len(items), build)
+
+
+def extent_offsets(extents: Sequence[Extent]) -> Sequence[int]:
+    """Like `start_offsets`, but with the sizes that the extents would have without compression."""
+
+    def build() -> Sequence[int]:
+        return list(accumulate((each.original_size_bytes for each in extents), initial=0))
+
+    return derived("extent offsets", (extents,), len(extents), build)
 
 
 def find_part(parts: Sequence[PartSummary], part_number: int) -> tuple[PartSummary, int] | None:

@@ -233,6 +233,7 @@ class StoredCounts:
     object_size_bytes: int
     upload_count: int
     noncurrent_size_bytes: int = 0
+    compression_saved_bytes: int = 0
 
 
 class StoredMetrics(Collector):
@@ -261,6 +262,11 @@ class StoredMetrics(Collector):
             "rucket_storage_noncurrent_bytes",
             "Total size of noncurrent versions, which rucket_storage_bytes_total excludes.",
             counts.noncurrent_size_bytes,
+        )
+        yield GaugeMetricFamily(
+            "rucket_storage_compression_saved_bytes",
+            "Bytes by which compression has reduced the stored data, before redundancy.",
+            counts.compression_saved_bytes,
         )
         yield GaugeMetricFamily(
             "rucket_multipart_uploads_active",

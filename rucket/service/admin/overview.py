@@ -22,6 +22,7 @@ from rucket.service.admin.machine_problems import with_disk_problems
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
+from rucket.state.compression_totals import compression_totals
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
@@ -107,6 +108,8 @@ class Overview(msgspec.Struct, frozen=True):
         database_error: Why the metadata database fails this node's reads or commits, if it does.
         tolerance: What the cluster can still lose, or None on a single server or if unknown.
         disks: The directories of one machine with parity. Empty for any other store.
+        compression_saved_bytes: How much smaller compression has made the stored data, before
+            redundancy. `stored_bytes` has the uncompressed size.
     """
 
     region: str
@@ -126,6 +129,7 @@ class Overview(msgspec.Struct, frozen=True):
     database_error: str = ""
     tolerance: Tolerance | None = None
     disks: tuple[MachineDisk, ...] = ()
+    compression_saved_bytes: int = 0
 
 
 async def get_overview(context: GatewayContext) -> Overview:
@@ -186,6 +190,7 @@ async def get_overview(context: GatewayContext) -> Overview:
         database_error=database_error,
         tolerance=None if view is None else await current_tolerance(context, statuses),
         disks=disks,
+        compression_saved_bytes=context.index.read(compression_totals).saved_bytes,
     )
 
 

@@ -14,12 +14,14 @@ from rucket.model.objects.encryption import (
     plain_size_bytes,
     stream_size_bytes,
 )
+from rucket.service.compressed_extents import CompressedData
 from rucket.service.encryption.key_ring import NONCE_SIZE_BYTES, DataKey, derive
+from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
-    from rucket.model.records import Stream
+    from rucket.model.records import Extent, Stream
     from rucket.ports.disk import Buffer
-    from rucket.service.reading import ByteSpan
+    from rucket.service.compressed_extents import Read
 
 _STREAM_KEY_INFO: Final = b"rucket stream key v1"
 _INDEX_SIZE_BYTES: Final = 8
@@ -60,10 +62,18 @@ class StreamSealer:
             with this data key.
     """
 
-    __slots__ = ("_buffered", "_cipher", "_index", "_is_ended", "_plaintext_size_bytes")
+    __slots__ = (
+        "_buffered",
+        "_cipher",
+        "_data_key",
+        "_index",
+        "_is_ended",
+        "_plaintext_size_bytes",
+    )
 
     def __init__(self, data_key: DataKey, stream_id: bytes = b"") -> None:
         self._cipher = _StreamCipher(data_key, stream_id)
+        self._data_key = data_key
         self._plaintext_size_bytes = data_key.chunk_size_bytes - TAG_SIZE_BYTES
         self._index = 0
         self._buffered: Buffer = b""
@@ -72,6 +82,20 @@ class StreamSealer:
     def sealed_size_bytes(self, size_bytes: int) -> int:
         """Returns the encrypted size of a body of `size_bytes`."""
         return stream_size_bytes(size_bytes, self._plaintext_size_bytes + TAG_SIZE_BYTES)
+
+    def whole_chunks_within(self, size_bytes: int) -> int:
+        """Returns the plaintext size of the chunks that fit into `size_bytes`, or of one chunk."""
+        return max(1, size_bytes // self._data_key.chunk_size_bytes) * self._plaintext_size_bytes
+
+    def for_stream(self, stream_id: bytes) -> StreamSealer:
+        """Returns an encryptor with the same data key. `stream_id` must be new and random."""
+        return StreamSealer(self._data_key, stream_id)
+
+    def skip(self, size_bytes: int) -> None:
+        """Starts the stream after some whole chunks, whose plaintext is stored elsewhere."""
+        assert self._index == len(self._buffered) == 0, "nothing has been encrypted yet"
+        self._index, remainder = divmod(size_bytes, self._plaintext_size_bytes)
+        assert not remainder, "an extent ends with a whole chunk"
 
     def seal(self, plain: Buffer, *, is_last: bool) -> memoryview:
         """Appends `plain` to the buffered data and encrypts all complete chunks.
@@ -132,6 +156,31 @@ def reseal(data_key: DataKey, stream: Stream, offset: int, plain: Buffer) -> mem
         piece = view[number * step : (number + 1) * step]
         cipher.seal_into(index, index + 1 == last, piece, chunk[:chunk_size_bytes])
     return sealed
+
+
+def encrypted_data(data_key: DataKey, extent: Extent) -> CompressedData:
+    """Describes a compressed extent of an encrypted object.
+
+    Raises:
+        CorruptionError: The extent does not describe an encrypted stream.
+    """
+    assert extent.compression is not None, "the extent is compressed"
+    stream_id, stored_bytes = extent.compression.stream_id, extent.size_bytes
+    plain_bytes = plain_size_bytes(extent.original_size_bytes, data_key.chunk_size_bytes)
+    compressed_bytes = plain_size_bytes(stored_bytes, data_key.chunk_size_bytes)
+    if plain_bytes is None or compressed_bytes is None or not stream_id:
+        detail = "the compressed extent does not match the object's encryption metadata"
+        raise CorruptionError("an object's extent list", detail)
+
+    def decrypting(read: Read) -> Read:
+        def read_plain(offset: int, size_bytes: int) -> bytes:
+            opener = StreamOpener(data_key, stream_id, stored_bytes, ByteSpan(offset, size_bytes))
+            start, stop = opener.sealed_span
+            return opener.open(start, read(start, min(stop, stored_bytes) - start))
+
+        return read_plain
+
+    return CompressedData(extent, plain_bytes, compressed_bytes, decrypting)
 
 
 class StreamOpener:

@@ -18,13 +18,14 @@ from rucket.model.objects.encryption import (
     SSE_C,
     SSE_KMS,
     SSE_S3,
+    TAG_SIZE_BYTES,
     decode_encryption_record,
     stream_size_bytes,
     streams_of,
 )
 from rucket.model.objects.part_lookup import derived
 from rucket.service.blob_span import BlobSpan
-from rucket.service.encryption.chunks import StreamOpener, StreamSealer
+from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data
 from rucket.service.encryption.key_ring import MasterKey, new_data_key
 from rucket.service.reading import ByteSpan
 
@@ -365,12 +366,16 @@ class ObjectOpener:
     def _stream_spans(
         self, extents: Sequence[Extent], stream_id: bytes, wanted: ByteSpan
     ) -> list[BlobSpan]:
-        size_bytes = sum(extent.size_bytes for extent in extents)
+        size_bytes = sum(extent.original_size_bytes for extent in extents)
         opener = StreamOpener(self._data_key, stream_id, size_bytes, wanted)
         first, end = opener.sealed_span
         spans: list[BlobSpan] = []
         start = 0
         for extent in extents:
+            if extent.compression is not None:
+                spans += self._compressed_spans(extent, start, wanted)
+                start += extent.compression.original_size_bytes
+                continue
             offset, stop = max(first, start) - start, min(end - start, extent.size_bytes)
             if offset < stop:
                 shifted = opener if not start else _ShiftedOpener(opener, start)
@@ -387,13 +392,23 @@ class ObjectOpener:
             start += extent.size_bytes
         return spans
 
+    def _compressed_spans(self, extent: Extent, position: int, wanted: ByteSpan) -> list[BlobSpan]:
+        """Returns the wanted range of an extent whose chunks would start at `position`."""
+        data = encrypted_data(self._data_key, extent)
+        start = position - TAG_SIZE_BYTES * (position // self._data_key.chunk_size_bytes)
+        offset, stop = max(0, wanted.offset - start), min(wanted.end - start, data.size_bytes)
+        if offset >= stop:
+            return []
+        return [BlobSpan(BlobId(extent.blob_id), offset, stop - offset, compressed=data)]
+
 
 def extents_by_stream(
     metadata: ObjectMetadata, content: Content, chunk_size_bytes: int
 ) -> list[tuple[list[Extent], Stream]]:
     """Returns the extents of each stream.
 
-    A stream has several extents if it was transferred in pieces, which consist of whole chunks.
+    A stream has several extents if it was compressed or transferred in pieces. They correspond to
+    whole chunks.
 
     Raises:
         CorruptionError: The extents do not match the streams.
@@ -406,8 +421,9 @@ def extents_by_stream(
         extents: list[Extent] = []
         while missing > 0 and remaining and not remaining[-1].offset:
             extents.append(remaining.pop())
-            missing -= extents[-1].size_bytes
-            if missing and extents[-1].size_bytes % chunk_size_bytes:
+            size_bytes = extents[-1].original_size_bytes
+            missing -= size_bytes
+            if missing and size_bytes % chunk_size_bytes:
                 break
         if missing:
             break

@@ -20,6 +20,7 @@ import msgspec
 from rucket.model.errors import DeviceUnavailableError
 from rucket.service.commits import new_commit_id
 from rucket.service.reading import ByteSpan, open_content
+from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import discard, entity_tag, ingest
 from rucket.service.s3.stored_payload import StoredPayload
 from rucket.state.access.authorization_epoch import membership_changed_since
@@ -80,7 +81,7 @@ async def readmit(
             lambda snapshot: membership_changed_since(snapshot, admission.epoch)
         )
         if has_stale_placement or renewed.encryption is not plan.encryption:
-            command = await _rewrite_body(context, command, plan.encryption, renewed.encryption)
+            command = await _rewrite_body(context, command, plan.encryption, renewed)
     except Exception:
         await discard(context, command.content)
         raise
@@ -88,7 +89,7 @@ async def readmit(
 
 
 async def _rewrite_body(
-    context: ServiceContext, command: PutObject, old: ObjectEncryption, new: ObjectEncryption
+    context: ServiceContext, command: PutObject, old: ObjectEncryption, new: WritePlan
 ) -> PutObject:
     """Rewrites the stored body with new encryption settings and the current blob placement."""
     metadata = command.metadata
@@ -102,9 +103,12 @@ async def _rewrite_body(
             "so retry the write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
-    record, sealer = new.new_object(context.random)
+    record, sealer = new.encryption.new_object(context.random)
+    compresses = wants_compression(context, new.bucket, command.key, metadata, record)
     async with payload:
-        ingested = await ingest(context, payload, metadata.storage_class, sealer=sealer)
+        ingested = await ingest(
+            context, payload, metadata.storage_class, sealer=sealer, compresses=compresses
+        )
     await discard(context, command.content)
     etag = entity_tag(ingested.md5, record, context.random)
     metadata = msgspec.structs.replace(metadata, etag=etag, encryption=record)

@@ -9,6 +9,8 @@ The data is read, verified and rewritten in these cases:
 - Either the source or the copy is encrypted, but not both.
 - The copy is an encrypted part, which needs its own encryption stream.
 - The copy's storage class uses different devices.
+- The source is encrypted and compressed, but the copy may not be.
+- The copy is a part that starts or ends within a compressed extent.
 
 A copy behaves like a single-part upload. It has no parts, its checksum covers all data, and its
 ETag is the MD5 of the data unless the encryption method hides the MD5. These values are already
@@ -42,6 +44,7 @@ from rucket.service.reading import (
     open_content,
     scan_content,
 )
+from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.multipart import pending_upload, put_part_command
 from rucket.service.s3.objects import StoredObject, metadata_for_rules
@@ -158,7 +161,8 @@ async def copy_object(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
             )
             await reader.encryption.load_key(source.encryption, context.tasks)
-            copied = await _copy_content(reader, source, content, plan)
+            compresses = partial(wants_compression, context, bucket, key, plan.metadata)
+            copied = await _copy_content(reader, source, content, plan, compresses)
             if copied is None:
                 continue
             command = PutObject(
@@ -210,12 +214,16 @@ class _Copied:
 
 
 async def _copy_content(
-    reader: _SourceReader, source: ObjectMetadata, content: Content, plan: CopyPlan
+    reader: _SourceReader,
+    source: ObjectMetadata,
+    content: Content,
+    plan: CopyPlan,
+    compresses: Callable[[bytes | None], bool],
 ) -> _Copied | None:
     """Shares or rewrites the source's data. Returns None if the source has changed.
 
     The data is rewritten if encryption is added or removed, or if the storage class uses other
-    devices.
+    devices. `compresses` receives the copy's encryption record.
     """
     context = reader.context
     computation = None if plan.new_checksum is None else plan.new_checksum()
@@ -224,10 +232,12 @@ async def _copy_content(
     etag, streams = source.etag, source.streams
     ingested: Ingested | None = None
     is_shared = is_placed_for(context.blobs, content, plan.metadata.storage_class)
-    if is_shared and (source.encryption is not None) == reader.encryption.is_enabled:
-        encryption = None
-        if source.encryption is not None:
-            encryption = reader.encryption.for_copy(source.encryption, context.random)
+    is_shared &= (source.encryption is not None) == reader.encryption.is_enabled
+    encryption = None
+    if is_shared and source.encryption is not None:
+        encryption = reader.encryption.for_copy(source.encryption, context.random)
+        is_shared = not content.is_compressed or compresses(encryption)
+    if is_shared:
         md5 = hashlib.md5(usedforsecurity=False)
         is_hidden = hides_content(encryption)
         is_md5_known = has_md5_etag(source)
@@ -245,7 +255,13 @@ async def _copy_content(
         if payload is None:
             return None
         async with payload:
-            ingested = await ingest(context, payload, plan.metadata.storage_class, sealer=sealer)
+            ingested = await ingest(
+                context,
+                payload,
+                plan.metadata.storage_class,
+                sealer=sealer,
+                compresses=compresses(encryption),
+            )
         etag = entity_tag(ingested.md5, encryption, context.random)
         content, streams = ingested.content, ()
     metadata = msgspec.structs.replace(
@@ -341,8 +357,7 @@ async def _copy_part_content(
     computation = plan.new_checksum()
     shared = None
     if content.inline is None and source.encryption is None and template.encryption is None:
-        spans = blob_spans(content, span)
-        shared = Content(extents=tuple(Extent(s.blob_id, s.size_bytes, s.offset) for s in spans))
+        shared = _slice(content, span)
     if shared is not None and is_placed_for(context.blobs, shared, template.storage_class):
         shared_part = _part_from_source(source, span, computation.algorithm)
         if shared_part is None:
@@ -357,11 +372,31 @@ async def _copy_part_content(
     async with payload:
         stream_id, sealer = reader.encryption.new_part(template.encryption, context.random)
         ingested = await ingest(
-            context, payload, template.storage_class, may_be_inline=False, sealer=sealer
+            context,
+            payload,
+            template.storage_class,
+            may_be_inline=False,
+            sealer=sealer,
+            compresses=wants_compression(
+                context, plan.name.bucket, plan.name.key, template, template.encryption
+            ),
         )
     etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, span.size_bytes, etag, computation.checksum(), stream_id=stream_id)
     return part, ingested.content, ingested
+
+
+def _slice(content: Content, span: ByteSpan) -> Content | None:
+    """Returns the extents of a range, or None if the range would split a compressed extent."""
+    extents = []
+    for each in blob_spans(content, span):
+        if each.compressed is None:
+            extents.append(Extent(each.blob_id, each.size_bytes, each.offset))
+        elif each.size_bytes == each.compressed.size_bytes:
+            extents.append(each.compressed.extent)
+        else:
+            return None
+    return Content(extents=tuple(extents))
 
 
 def _part_from_source(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:

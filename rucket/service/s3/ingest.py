@@ -35,6 +35,7 @@ from rucket.model.names import BlobId
 from rucket.model.objects.encryption import hides_content
 from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.s3.compressing import CompressingSink, compress_small
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
@@ -136,6 +137,33 @@ class ChecksummedPayload(Payload, Protocol):
         ...
 
 
+class Sink(Protocol):
+    """Hashes and writes the buffers of a body. `_BlobSink` describes the members."""
+
+    blob_id: BlobId | None
+    device: int
+
+    def process(self, data: bytearray, is_last: bool, /) -> None:  # noqa: FBT001 - a port calls it
+        """Hashes and writes `data`, and calls `finish` after the last buffer."""
+        ...
+
+    def hash(self, data: bytearray, /) -> None:
+        """Hashes `data`."""
+        ...
+
+    def write(self, data: bytearray, is_last: bool, /) -> None:  # noqa: FBT001 - a port calls it
+        """Writes `data`."""
+        ...
+
+    def finish(self) -> None:
+        """Verifies the hashes and makes the data durable. It is repeated until `blob_id` is set."""
+        ...
+
+    def discard(self) -> None:
+        """Removes everything that was written."""
+        ...
+
+
 class Ingested(msgspec.Struct, frozen=True):
     """An ingested body that is not yet visible to clients.
 
@@ -158,6 +186,7 @@ async def ingest(
     *,
     may_be_inline: bool = True,
     sealer: StreamSealer | None = None,
+    compresses: bool = False,
 ) -> Ingested:
     """Reads, verifies and stores a whole body.
 
@@ -167,6 +196,7 @@ async def ingest(
         may_be_inline: Whether a small body may be stored in the command. Otherwise, every non-empty
             body becomes a blob.
         sealer: Encrypts the stored data. An encrypted empty body still has stored bytes.
+        compresses: Whether the body is compressed if that saves space. Inline data never is.
 
     Raises:
         S3Error: The body is incomplete or fails verification. Nothing is left behind.
@@ -177,6 +207,19 @@ async def ingest(
     size_bytes = len(buffer)
     if not is_last or size_bytes > SMALL_SIZE_BYTES_MAX:
         begun_hlc = applied_hlc(context)
+        if compresses and (
+            compressing := CompressingSink.start(context, storage_class, payload, sealer, buffer)
+        ):
+            try:
+                _, size_bytes = await _ingest_blob(
+                    context, payload, compressing, buffer, is_last=is_last
+                )
+            finally:
+                context.upload_memory.release(compressing.reserved_bytes)
+            content = Content(extents=tuple(compressing.extents))
+            for blob_id in _blob_ids(content):
+                context.new_blobs.add(blob_id, begun_hlc)
+            return Ingested(content, size_bytes, payload.md5.digest())
         sink = _BlobSink(context.blobs, storage_class, payload, sealer)
         blob_id, size_bytes = await _ingest_blob(context, payload, sink, buffer, is_last=is_last)
         context.new_blobs.add(blob_id, begun_hlc)
@@ -185,6 +228,11 @@ async def ingest(
     for hasher in payload.hashers():
         hasher.update(buffer)
     payload.verify()
+    may_compress = compresses and not (may_be_inline and fits_inline(context, size_bytes))
+    if may_compress and (small := compress_small(context, buffer, sealer)):
+        blob_id = await store_small_blob(context, storage_class, small[0])
+        content = Content(extents=(Extent(blob_id, len(small[0]), 0, small[1]),))
+        return Ingested(content, size_bytes, payload.md5.digest())
     stored = buffer if sealer is None else sealer.seal(buffer, is_last=True)
     needs_blob = not fits_inline(context, size_bytes) if may_be_inline else len(stored) > 0
     if needs_blob:
@@ -349,7 +397,7 @@ async def _receive_buffer(
 
 
 async def _ingest_blob(
-    context: ServiceContext, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+    context: ServiceContext, payload: Payload, sink: Sink, buffer: bytearray, *, is_last: bool
 ) -> tuple[BlobId, int]:
     """Streams the body into a blob. Returns the blob ID and the body size."""
     memory = context.upload_memory
@@ -376,7 +424,7 @@ async def _ingest_blob(
             buffer, is_last = await _receive_buffer(payload, remaining_bytes, memory)
             held.append(len(buffer))
         await _wait_all(pending)
-        if sink.blob_id is None:
+        while sink.blob_id is None:
             pending = [BlockingWork(context.tasks, "finish blob", sink.device, sink.finish)]
             await _wait_all(pending)
     except BaseException:
@@ -389,7 +437,7 @@ async def _ingest_blob(
 
 
 def _start_processing(
-    context: ServiceContext, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+    context: ServiceContext, sink: Sink, buffer: bytearray, *, is_last: bool
 ) -> list[BlockingWork[None]]:
     """Starts processing a buffer. All earlier buffers must be finished."""
     tasks = context.tasks
@@ -408,7 +456,7 @@ async def _wait_all(pending: Sequence[BlockingWork[None]]) -> None:
 
 async def _abort(
     context: ServiceContext,
-    sink: _BlobSink,
+    sink: Sink,
     pending: Sequence[BlockingWork[None]],
     held: Sequence[int],
 ) -> None:

@@ -36,6 +36,7 @@ from rucket.model.records import Content, Extent, MultipartUpload, Part, PartSum
 from rucket.ports.index import Table, preload
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import read_index
+from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.objects import StoredObject, find_existing_replica, metadata_for_rules
 from rucket.service.s3.quota_checks import check_part_fits
@@ -211,7 +212,12 @@ async def put_part(
     await encryption.load_key(template.encryption, context.tasks)
     stream_id, sealer = encryption.new_part(template.encryption, context.random)
     ingested = await ingest(
-        context, payload, template.storage_class, may_be_inline=False, sealer=sealer
+        context,
+        payload,
+        template.storage_class,
+        may_be_inline=False,
+        sealer=sealer,
+        compresses=wants_compression(context, name.bucket, name.key, template, template.encryption),
     )
     checksum = payload.checksum()
     etag = entity_tag(ingested.md5, template.encryption, context.random)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.configurations import LIFECYCLE
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.errors import (
@@ -30,6 +31,7 @@ from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionN
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.admission import WritePlan, readmit
+from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
 from rucket.service.s3.kept_keys import keep_distinct
 from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits
@@ -164,7 +166,14 @@ async def put_object(
     if QUOTA in bucket.configurations and payload.size_bytes is None:
         check = partial(check_object_fits, context, bucket, key, condition)
         payload = QuotaCheckedPayload(payload, lambda size: context.index.resolve(check, size))
-    ingested = await ingest(context, payload, metadata.storage_class, sealer=sealer)
+    compresses = False
+    if (
+        context.settings.compression.enabled or COMPRESSION in bucket.configurations
+    ):  # Saves a call.
+        compresses = wants_compression(context, bucket, key, metadata, record)
+    ingested = await ingest(
+        context, payload, metadata.storage_class, sealer=sealer, compresses=compresses
+    )
     checksum = payload.checksum()
     has_replica_origin = bool(metadata.replication_status.regions)
     if has_replica_origin:

@@ -35,6 +35,7 @@ from rucket.state.access.authorization_epoch import (
 )
 from rucket.state.buckets.quota_counters import quota_problems
 from rucket.state.cluster_version import CLUSTER_VERSION
+from rucket.state.compression_totals import COMPRESSION_TOTALS, decode_totals
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
@@ -145,6 +146,8 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
     if key.startswith((PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)):
         # The contents are left out, because they may include sealed secrets.
         return DecodedRow({"name": name}, {"size_bytes": len(value)})
+    if key == COMPRESSION_TOTALS:
+        return DecodedRow({"name": name}, decode_totals(value)._asdict())
     if key == rows.PLACEMENT:
         return DecodedRow({"name": name}, rows.AGREED_PLACEMENT.decode(value))
     return DecodedRow({"name": name}, value)
@@ -392,8 +395,7 @@ def _content_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
         if alias is not None and snapshot.get(Table.VERSION_ALIASES, alias) is None:
             problems.append("this version was imported, but a lookup by its ID does not find it")
     assert row.content is not None
-    inline_size_bytes = len(row.content.inline or b"")
-    size_bytes = inline_size_bytes + sum(extent.size_bytes for extent in extents_of(row))
+    size_bytes = row.content.original_size_bytes
     try:
         expected = _content_size_bytes(metadata)
     except (CorruptionError, UnknownFormatError) as error:

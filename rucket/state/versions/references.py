@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
+from rucket.state.compression_totals import count_compressed
 from rucket.state.rows import put_garbage, put_reference_count, reference_count
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ def acquire(content: Content, transaction: Transaction) -> None:
     for extent in content.extents:
         count = reference_count(transaction, extent.blob_id)
         put_reference_count(transaction, extent.blob_id, count + 1)
+        if extent.compression is not None and not count:
+            count_compressed(transaction, extent, 1)
 
 
 def release(content: Content, hlc: int, transaction: Transaction) -> None:
@@ -59,3 +62,5 @@ def release(content: Content, hlc: int, transaction: Transaction) -> None:
         else:
             transaction.delete(Table.BLOB_REFERENCES, extent.blob_id)
             put_garbage(transaction, extent.blob_id, hlc)
+            if extent.compression is not None:
+                count_compressed(transaction, extent, -1)

@@ -50,7 +50,7 @@ from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
 from rucket.service.geo.receiving.admission import admit_changes
 from rucket.service.geo.receiving.move_guard import must_keep_source
-from rucket.service.geo.receiving.received_data import store_received, store_streams
+from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
 from rucket.service.geo.receiving.renames import (
     LocalRename,
     find_local_rename,
@@ -524,8 +524,11 @@ class IncomingChanges:
         if metadata.encryption is None and context.encryption.is_enabled:
             record, sealer = context.encryption.new_object(context.random)
             metadata = msgspec.structs.replace(metadata, encryption=record)
-        if len(data) > UNCOUNTED_BYTES_MAX:
-            return metadata, await store_received(context, data, metadata.storage_class, sealer)
+        compresses = sent.is_compressed and may_compress(context, metadata)
+        if len(data) > UNCOUNTED_BYTES_MAX or (compresses and not fits_inline(context, len(data))):
+            return metadata, await store_received(
+                context, data, metadata.storage_class, sealer, compresses=compresses
+            )
         if sealer is not None:
             data = bytes(sealer.seal(data, is_last=True))
         if fits_inline(context, len(data)):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import COMPRESSION_VERSION
 from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.records import Content
 from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
+from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -18,16 +20,45 @@ if TYPE_CHECKING:
     from rucket.service.encryption.chunks import StreamSealer
     from rucket.service.s3.ingest import Digest, Hasher
 
+_COMPRESSED_SIZE_BYTES_MAX: Final = 256 * 1024**3
+"""A piece can become several extents. Those of a larger version might not fit into a command."""
+
+
+def may_compress(context: ServiceContext, metadata: ObjectMetadata) -> bool:
+    """Returns whether this region can compress a version that the sender stores compressed.
+
+    Encrypted data arrives as ciphertext. Data that is encrypted on arrival is not compressed
+    either, because the sender's choice was not about encrypted data.
+    """
+    return (
+        metadata.encryption is None
+        and not context.encryption.is_enabled
+        and metadata.size_bytes <= _COMPRESSED_SIZE_BYTES_MAX
+        and context.index.read(cluster_version) >= COMPRESSION_VERSION
+    )
+
 
 async def store_received(
-    context: ServiceContext, data: bytes, storage_class: str, sealer: StreamSealer | None
+    context: ServiceContext,
+    data: bytes,
+    storage_class: str,
+    sealer: StreamSealer | None,
+    *,
+    compresses: bool = False,
 ) -> Content:
     """Stores the data or a piece of a version as a blob, which the caller commits or discards."""
     if len(data) > context.settings.max_body_size_bytes:  # That limit applies only to clients.
         context = replace(
             context, settings=replace(context.settings, max_body_size_bytes=len(data))
         )
-    stored = await ingest(context, _Data(data), storage_class, may_be_inline=False, sealer=sealer)
+    stored = await ingest(
+        context,
+        _Data(data),
+        storage_class,
+        may_be_inline=False,
+        sealer=sealer,
+        compresses=compresses,
+    )
     return stored.content
 
 

@@ -4,12 +4,13 @@ The pieces are stored as the parts of an upload that belongs to no bucket, so th
 connection failures and restarts. The upload's initiator is the sending region, followed by ``/``
 and the piece size if the sender has chosen one. A sender that knows only the fixed size of earlier
 releases therefore never resumes a transfer with other pieces. The ETag of the upload's template
-holds `UploadRequest.layout`, so that pieces of different replicas are never combined.
+holds `UploadRequest.layout`, so that pieces of different replicas are never combined. Its
+user metadata records whether the pieces are to be compressed.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
@@ -18,7 +19,7 @@ from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.receiving.incoming import transfers_of, upload_name
-from rucket.service.geo.receiving.received_data import store_received
+from rucket.service.geo.receiving.received_data import may_compress, store_received
 from rucket.service.s3.ingest import commit_new_blobs
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateMultipartUpload, PutPart
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from rucket.model.messages.region_messages import UploadRequest
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+
+_COMPRESSED: Final = {"compression": "zstd"}
 
 
 async def open_upload(context: ServiceContext, request: UploadRequest) -> UploadState:
@@ -54,12 +57,14 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
     if (state := await context.index.query(find_started)) is not None:
         return state
     is_sealed = request.metadata.encryption is None and context.encryption.is_enabled
+    compresses = request.is_compressed and may_compress(context, request.metadata)
     template = ObjectMetadata(
         b"",
         0,
         request.metadata.size_bytes,
         request.layout if is_supported else "",
         "",
+        user_metadata=_COMPRESSED if compresses else {},
         storage_class=request.metadata.storage_class,
         encryption=context.encryption.new_record(context.random) if is_sealed else None,
     )
@@ -93,7 +98,13 @@ async def store_piece(
         return False
     template = upload.template
     stream_id, sealer = context.encryption.new_part(template.encryption, context.random)
-    content = await store_received(context, data, template.storage_class, sealer)
+    content = await store_received(
+        context,
+        data,
+        template.storage_class,
+        sealer,
+        compresses=template.user_metadata == _COMPRESSED,
+    )
     part = Part(0, len(data), "", stream_id=stream_id)
     commit_id = new_commit_id(context)
     command = PutPart(commit_id, TRANSFERS_ID, name, upload_id, number, part, content)

@@ -303,7 +303,9 @@ class Restore:
             return sent
         try:
             async with self._window.transfer(sent.metadata.size_bytes):
-                data = await self._context.tasks.run_blocking(self._changes.read, content)
+                data = await self._context.tasks.run_blocking(
+                    self._changes.read, content, sent.metadata
+                )
         except CorruptionError as error:
             self._record_skipped(outgoing.as_pending(index, str(error)))
             return None
@@ -325,11 +327,14 @@ class Restore:
             return
         name = upload_name(sent.metadata)
         layout = layout_of(sent.metadata, version.content)
-        state = await open_upload(context, UploadRequest(name, sent.metadata, layout=layout))
+        request = UploadRequest(
+            name, sent.metadata, layout=layout, is_compressed=sent.is_compressed
+        )
+        state = await open_upload(context, request)
         received = frozenset(state.numbers)
         missing = [
             (number, piece)
-            for number, piece in enumerate(pieces_of(version.content), 1)
+            for number, piece in enumerate(pieces_of(version.content, metadata=sent.metadata), 1)
             if number not in received
         ]
 

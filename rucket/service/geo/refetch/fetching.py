@@ -26,11 +26,13 @@ from typing import TYPE_CHECKING, Final
 
 from rucket import removal
 from rucket.model.messages.refetch_messages import DataRead
+from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.ports.index import Table
 from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.refetch.digests import VersionDigests
+from rucket.service.geo.refetch.recompression import DoesNotFitError, Recompression
 from rucket.service.geo.refetch.sources import DataUnavailableError
 from rucket.service.geo.refetch.stored_versions import (
     UNREADABLE,
@@ -50,10 +52,8 @@ from rucket.state.versions.tombstones import history_key
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
 
-    from rucket.model.names import BlobId
     from rucket.model.records import ObjectMetadata
     from rucket.ports.blobs import BlobWriter
-    from rucket.ports.disk import Buffer
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.refetch.notes import LostVersion
@@ -113,7 +113,7 @@ class VersionFetcher:
             HeldError: The data does not fit into the space budget.
             OperatingError: The data cannot be stored, or its master key is missing.
         """
-        context, is_replaced = self._context, False
+        context, is_replaced, recompresses = self._context, False, True
         for _ in range(_ROUNDS_MAX):
             found = await context.index.look_up(find_lost, lost)
             if found is None:
@@ -122,6 +122,7 @@ class VersionFetcher:
                 is_replaced = True
                 continue
             version = StoredVersion(context, *found)
+            version.recompresses = recompresses
             damage = await version.find_damage(context.tasks)
             if damage is None:
                 return is_replaced
@@ -130,6 +131,8 @@ class VersionFetcher:
             try:
                 await self._replace(lost, version, damage.extents, trusts=not damage.is_mismatch)
                 is_replaced = True  # The next round reads the new blobs back.
+            except DoesNotFitError:
+                recompresses = False
             except DataUnavailableError:
                 current = await context.index.look_up(find_lost, lost)
                 if current is not None and current[1] == version.content:
@@ -176,7 +179,10 @@ class VersionFetcher:
         raise mismatch or DataUnavailableError("no other region is configured")
 
     async def _run(self, transfer: _Transfer, extents: Collection[Extent]) -> None:
-        size_bytes = sum(each.size_bytes for each in set(extents))
+        size_of = attrgetter(
+            "size_bytes" if transfer.version.recompresses else "original_size_bytes"
+        )
+        size_bytes = sum(map(size_of, set(extents)))
         claim = transfer.version.metadata.storage_class, size_bytes, self._unfinished_bytes
         self._unfinished_bytes += size_bytes
         try:
@@ -269,7 +275,8 @@ class _Transfer:
         self._cache: dict[ByteSpan, bytes] = {}
         self._cacheable_bytes = _CACHE_SIZE_BYTES_MAX if version.is_resealed else 0
         self._writer: BlobWriter | None = None
-        self._finished: BlobId | None = None
+        self._recompression: Recompression | None = None
+        self._finished: Extent | None = None
         self._work: BlockingWork[object] | None = None
 
     async def copy(
@@ -299,14 +306,14 @@ class _Transfer:
                     raise DataUnavailableError("the data changed between two transfers")
                 hashes.extend(digest)
                 if stores:
-                    self._write(piece, self.version.to_stored(piece, data))
+                    self._write(piece, data)
 
         for piece in pieces:
             await self._blocking(consume, piece, await self._obtain(piece))
-            is_first = is_first and piece.stored.end < piece.extent.size_bytes
+            is_first = is_first and piece.stored.end < piece.extent.original_size_bytes
             if self._finished is not None:
-                context.new_blobs.add(self._finished, begun_hlc)
-                self.copies[piece.extent] = piece.extent.moved_to(self._finished)
+                context.new_blobs.add(BlobId(self._finished.blob_id), begun_hlc)
+                self.copies[piece.extent] = self._finished
                 self._finished = None
         return bytes(hashes)
 
@@ -332,15 +339,22 @@ class _Transfer:
             self._cache[piece.common] = data
         return data
 
-    def _write(self, piece: Piece, data: Buffer) -> None:
+    def _write(self, piece: Piece, data: bytes) -> None:
+        size_bytes = piece.extent.original_size_bytes
+        is_last = piece.stored.end == size_bytes
+        if piece.extent.compression is not None and self.version.recompresses:
+            if self._recompression is None:
+                self._recompression = self.version.recompress(piece.extent, self.device)
+            self._recompression.write(data, is_last=is_last)
+            if is_last:
+                self._finished, self._recompression = self._recompression.finish(), None
+            return
         if self._writer is None:
             storage_class = self.version.metadata.storage_class
-            self._writer = self._context.blobs.create(
-                storage_class, piece.extent.size_bytes, self.device
-            )
-        self._writer.write(data)
-        if piece.stored.end == piece.extent.size_bytes:
-            self._finished, self._writer = self._writer.finish(), None
+            self._writer = self._context.blobs.create(storage_class, size_bytes, self.device)
+        self._writer.write(self.version.to_stored(piece, data))
+        if is_last:
+            self._finished, self._writer = Extent(self._writer.finish(), size_bytes), None
 
     async def _blocking(self, work: Callable[..., object], *arguments: object) -> None:
         self._work = BlockingWork(self._context.tasks, "refetch blob", None, work, *arguments)
@@ -351,11 +365,12 @@ class _Transfer:
         context = self._context
         if self._work is not None:
             await self._work.wait()
-        if self._writer is not None:
-            await context.tasks.run_blocking(self._writer.abort)
+        for writer in (self._writer, self._recompression):
+            if writer is not None:
+                await context.tasks.run_blocking(writer.abort)
         if self._finished is not None:
-            blob_ids = [self._finished]
+            blob_ids = [BlobId(self._finished.blob_id)]
             await context.tasks.run_blocking(removal.remove_unpublished, context.blobs, blob_ids)
         copies, self.copies = tuple(self.copies.values()), {}
-        self._writer = self._finished = None
+        self._writer = self._recompression = self._finished = None
         await discard(context, Content(extents=copies))

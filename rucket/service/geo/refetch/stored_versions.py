@@ -2,7 +2,8 @@
 
 The common bytes are the plaintext, except with SSE-C and SSE-KMS, whose ciphertext is the same in
 every region. Encrypting the same plaintext with the version's own key reproduces the stored bytes
-exactly, so a refetch changes only the location of an extent.
+exactly, so a refetch changes only the location of an extent. A compressed extent is compressed
+again (`rucket.service.geo.refetch.recompression`).
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ from rucket.model.objects.encryption import (
     stream_size_bytes,
     streams_of,
 )
-from rucket.service.encryption.chunks import StreamOpener, reseal
+from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
+from rucket.service.geo.original_bytes import read_plaintext
 from rucket.service.geo.refetch.digests import VersionDigests
+from rucket.service.geo.refetch.recompression import Recompression
 from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
@@ -44,7 +47,7 @@ class Piece(NamedTuple):
     """A range of an extent.
 
     Attributes:
-        stored: The range within the extent.
+        stored: The range within the extent, as it would be without compression.
         common: The range within the version's common bytes.
         stream, stream_offset: For SSE-S3, the encrypted stream and the piece's position in it.
     """
@@ -95,6 +98,9 @@ def raise_if_inconclusive(error: Exception) -> None:
 class StoredVersion:
     """The data of a version in this region.
 
+    Attributes:
+        recompresses: Whether the replacement of a compressed extent is compressed too.
+
     Raises:
         EncryptionKeyError: This region lacks the version's master key.
     """
@@ -102,6 +108,7 @@ class StoredVersion:
     def __init__(self, context: ServiceContext, metadata: ObjectMetadata, content: Content) -> None:
         self.metadata = metadata
         self.content = content
+        self.recompresses = True
         self._context = context
         self._blobs: Blobs = context.blobs
         self._key = context.encryption.sse_s3_data_key(metadata.encryption)
@@ -116,8 +123,9 @@ class StoredVersion:
         streams = iter(() if self._key is None else streams_of(self.metadata))
         stream, stream_offset, position = next(streams, None), 0, 0
         for extent in self.content.extents:
-            for start in range(0, extent.size_bytes, READ_SIZE_BYTES_MAX):
-                stored = ByteSpan(start, min(READ_SIZE_BYTES_MAX, extent.size_bytes - start))
+            extent_bytes = extent.original_size_bytes
+            for start in range(0, extent_bytes, READ_SIZE_BYTES_MAX):
+                stored = ByteSpan(start, min(READ_SIZE_BYTES_MAX, extent_bytes - start))
                 size_bytes = stored.size_bytes
                 if self._key is not None:
                     size_bytes -= TAG_SIZE_BYTES * -(-size_bytes // self._key.chunk_size_bytes)
@@ -129,6 +137,8 @@ class StoredVersion:
     def read(self, piece: Piece) -> bytes:
         """Returns the common bytes of a piece. This call blocks, and raises `UNREADABLE` errors."""
         offset, size_bytes = piece.extent.offset + piece.stored.offset, piece.stored.size_bytes
+        if piece.extent.compression is not None:
+            return read_plaintext(self._blobs, piece.extent, self._key, offset, size_bytes)
         blob_id = BlobId(piece.extent.blob_id)
         with closing(self._blobs.open_at(blob_id, offset, size_bytes)) as reader:
             data = reader.read(offset, size_bytes)
@@ -140,10 +150,22 @@ class StoredVersion:
         return opener.open(piece.stream_offset, data)
 
     def to_stored(self, piece: Piece, data: bytes) -> Buffer:
-        """Returns the stored bytes of a piece, given its common bytes."""
+        """Returns the stored bytes of an uncompressed piece, given its common bytes."""
         if self._key is None:
             return data
         return reseal(self._key, self._stream_of(piece), piece.stream_offset, data)
+
+    def recompress(self, extent: Extent, device: int | None) -> Recompression:
+        """Starts a blob of the same size as a compressed extent. This call blocks."""
+        size_bytes, key = extent.size_bytes, self._key
+        if key is not None:
+            size_bytes = encrypted_data(key, extent).compressed_size_bytes
+        return Recompression(
+            lambda size: self._blobs.create(self.metadata.storage_class, size, device),
+            size_bytes,
+            None if key is None else StreamSealer(key),
+            self._context.random,
+        )
 
     async def find_damage(
         self, tasks: Tasks, on_read: Callable[[int], Awaitable[None]] | None = None

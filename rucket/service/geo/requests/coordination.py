@@ -230,9 +230,11 @@ class RegionCoordinator(Commits):
         content, outgoing = command.content, self.outgoing
         # The version ID makes the name of the transfer unique.
         metadata = msgspec.structs.replace(command.metadata, version_id=command.commit_id)
-        sent = outgoing.with_key(SentVersion(0, command.key, metadata))
+        sent = outgoing.with_key(
+            SentVersion(0, command.key, metadata, is_compressed=content.is_compressed)
+        )
         if isinstance(command, PutObject) and size_of(content) <= SMALL_SIZE_BYTES_MAX:
-            data = await self._context.tasks.run_blocking(outgoing.read, content)
+            data = await self._context.tasks.run_blocking(outgoing.read, content, metadata)
             sent = msgspec.structs.replace(sent, data=data)
         else:
             upload_id = await send_pieces(home.messages, outgoing, home.region, metadata, content)

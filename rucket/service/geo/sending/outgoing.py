@@ -38,6 +38,7 @@ from rucket.model.names import BlobId
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.notes import PURGED
 from rucket.service.geo.membership.rejoining import origin_of
+from rucket.service.geo.original_bytes import locate_extents
 from rucket.service.geo.permissions.ended_acls import ended_acls
 from rucket.service.geo.progress.pending import PendingVersion
 from rucket.service.geo.receiving.move_guard import awaited_moves
@@ -74,11 +75,12 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity
     from rucket.model.errors import OperatingError
     from rucket.model.messages.region_messages import SentChange
-    from rucket.model.records import BucketState, Content
+    from rucket.model.records import BucketState, Content, ObjectMetadata
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.ports.threads import Lock
     from rucket.service.encryption.object_encryption import ObjectEncryption
+    from rucket.service.geo.original_bytes import CompressedExtent
     from rucket.state.changes import Change
 
 SMALL_SIZE_BYTES_MAX: Final = 1024 * 1024
@@ -293,7 +295,7 @@ class OutgoingChanges:
         move_count = 0
         while content is not None:
             try:
-                return msgspec.structs.replace(sent, data=self.read(content))
+                return msgspec.structs.replace(sent, data=self.read(content, sent.metadata))
             except READ_ERRORS as error:
                 current = self.reread(_as_pending(buckets, sent, "").change)
                 if current == content or move_count == MOVES_MAX:
@@ -320,8 +322,11 @@ class OutgoingChanges:
             sent, data_key=SentKey(key.object_id, key.chunk_size_bytes, key.key)
         )
 
-    def read(self, content: Content) -> bytes:
-        """Reads all stored bytes of a small or medium object, without decrypting them.
+    def read(self, content: Content, metadata: ObjectMetadata | None = None) -> bytes:
+        """Reads all bytes of a small or medium object, encrypted as stored but not compressed.
+
+        Args:
+            metadata: The version, which is required if its data is encrypted and compressed.
 
         Raises:
             FileNotFoundError: A blob is missing. The version may still exist.
@@ -329,12 +334,20 @@ class OutgoingChanges:
         if content.inline is not None:
             return content.inline
         return b"".join(
-            self.read_range(extent.blob_id, extent.offset, extent.size_bytes)
-            for extent in content.extents
+            self.read_range(extent.blob_id, extent.offset, extent.original_size_bytes, compressed)
+            for extent, compressed in locate_extents(content, metadata)
         )
 
-    def read_range(self, blob_id: bytes, offset: int, size_bytes: int) -> bytes:
-        """Reads and verifies a range of a blob."""
+    def read_range(
+        self,
+        blob_id: bytes,
+        offset: int,
+        size_bytes: int,
+        compressed: CompressedExtent | None = None,
+    ) -> bytes:
+        """Reads and verifies a range of a blob, or of the original bytes of a compressed blob."""
+        if compressed is not None:
+            return compressed.read_original(self._blobs, self._encryption, offset, size_bytes)
         reader = self._blobs.open(BlobId(blob_id))
         try:
             return reader.read(offset, size_bytes)
@@ -351,8 +364,8 @@ This is half the maximum batch size, because a single change can produce several
 
 
 def size_of(content: Content) -> int:
-    """Returns the stored size of the content."""
-    return len(content.inline or b"") + sum(extent.size_bytes for extent in content.extents)
+    """Returns the size in which the content is sent."""
+    return content.original_size_bytes
 
 
 def current_content(index: IndexReader, change: VersionChange) -> Content | None:
@@ -425,6 +438,7 @@ class _BatchBuilder:
                         former_names=change.former_names,
                         origin="" if origin is None else origin or metadata.home_region,
                         awaited=awaited_moves(snapshot, version_ref[:2], metadata, horizon),
+                        is_compressed=content.is_compressed,
                     )
                     self._add(sent, source, version_content)
             case RemovalChange():

@@ -15,6 +15,7 @@ from rucket.model.errors import (
 )
 from rucket.model.messages.region_messages import Result, SentVersion, UploadRequest
 from rucket.model.objects.encryption import decode_encryption_record
+from rucket.service.geo.original_bytes import CompressedExtent, locate_extents
 from rucket.service.geo.receiving.incoming import upload_name
 from rucket.service.geo.sending.outgoing import (
     MOVES_MAX,
@@ -46,29 +47,37 @@ _SMALL_PIECE_COUNT_MAX: Final = 1000
 
 
 class Piece(NamedTuple):
-    """A byte range of a blob."""
+    """A byte range of a blob, or of the original bytes of a compressed blob."""
 
     blob_id: bytes
     offset: int
     size_bytes: int
+    compressed: CompressedExtent | None = None
 
 
-def pieces_of(content: Content, size_bytes: int = 0) -> Iterator[Piece]:
-    """Splits content into pieces. Piece boundaries align with the chunks of an encrypted object."""
+def pieces_of(
+    content: Content, size_bytes: int = 0, metadata: ObjectMetadata | None = None
+) -> Iterator[Piece]:
+    """Splits content into pieces. Piece boundaries align with the chunks of an encrypted object.
+
+    Args:
+        metadata: The version, which is required if its data is encrypted and compressed.
+    """
+    sizes = [extent.original_size_bytes for extent in content.extents]
     size_bytes = size_bytes or PIECE_SIZE_BYTES
-    while sum(-(-extent.size_bytes // size_bytes) for extent in content.extents) > PIECE_COUNT_MAX:
+    while sum(-(-each // size_bytes) for each in sizes) > PIECE_COUNT_MAX:
         size_bytes *= 2
-    for extent in content.extents:
-        for start in range(0, extent.size_bytes, size_bytes):
-            length = min(size_bytes, extent.size_bytes - start)
-            yield Piece(extent.blob_id, extent.offset + start, length)
+    for extent, compressed in locate_extents(content, metadata):
+        for start in range(0, extent.original_size_bytes, size_bytes):
+            length = min(size_bytes, extent.original_size_bytes - start)
+            yield Piece(extent.blob_id, extent.offset + start, length, compressed)
 
 
 def layout_of(metadata: ObjectMetadata, content: Content) -> str:
     """Returns a hash that is equal for two replicas of a version only if their pieces are equal."""
     record = metadata.encryption
     object_id = b"" if record is None else decode_encryption_record(record).object_id
-    fields = object_id, metadata.streams, [extent.size_bytes for extent in content.extents]
+    fields = object_id, metadata.streams, [each.original_size_bytes for each in content.extents]
     return hashlib.blake2b(msgspec.msgpack.encode(fields), digest_size=16).hexdigest()
 
 
@@ -113,7 +122,9 @@ async def send_pieces(
     while piece_bytes * _SMALL_PIECE_COUNT_MAX < metadata.size_bytes:
         piece_bytes *= 2
     layout = layout_of(metadata, content)
-    request = UploadRequest(name, metadata, sender, min(piece_bytes, PIECE_SIZE_BYTES), layout)
+    request = UploadRequest(
+        name, metadata, sender, min(piece_bytes, PIECE_SIZE_BYTES), layout, content.is_compressed
+    )
     state = await schedule.request(peer.open_upload, request)
 
     async def send(number: int, piece: Piece) -> None:
@@ -121,7 +132,7 @@ async def send_pieces(
         await tasks.run_blocking(peer.send_piece, name, state.upload_id, number, data)
 
     received = frozenset(state.numbers)
-    pieces = enumerate(pieces_of(content, state.piece_size_bytes), 1)
+    pieces = enumerate(pieces_of(content, state.piece_size_bytes, metadata), 1)
     await schedule.send_all((each for each in pieces if each[0] not in received), send)
     return state.upload_id
 
@@ -137,7 +148,7 @@ async def send_in_pieces(
     """Sends a version in pieces, skipping pieces that have already arrived.
 
     If the version's blobs are replaced, the transfer continues from the new blobs. The pieces
-    remain valid, because a replacement keeps the size and the bytes of every extent.
+    remain valid, because a replacement keeps the original bytes of every extent.
 
     Args:
         index: The event loop's reader. Required if another thread may be using the reader of

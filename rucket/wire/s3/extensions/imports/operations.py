@@ -28,6 +28,7 @@ from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.passes import ImportPass
 from rucket.service.imports.uploads import find_pieces, upload_template
 from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import ingest
 from rucket.service.s3.multipart import create_upload
 from rucket.wire.s3.extensions.imports.batch_body import BatchBody, VersionPayload
@@ -148,7 +149,9 @@ async def _apply(
         return await _put_uploaded(current, change, new)
     record, sealer = encryption.new_object(context.random)
     payload = VersionPayload(change, data, unread)
-    content = (await ingest(context, payload, new.storage_class, sealer=sealer)).content
+    compresses = wants_compression(context, current.bucket, change.key, new, record)
+    stored = await ingest(context, payload, new.storage_class, sealer=sealer, compresses=compresses)
+    content = stored.content
     checksum, parts, streams, has_match = payload.verified
     new = replace(new, checksum=checksum, parts=parts, streams=streams, encryption=record)
     return _result(has_changed=await current.put(change, new, content), is_verified=has_match)

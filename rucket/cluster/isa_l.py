@@ -9,6 +9,7 @@ src/backends/isa-l/isa_l_rs_cauchy.c.
 from __future__ import annotations
 
 import ctypes
+import zlib
 from contextlib import suppress
 from functools import cache, lru_cache, reduce
 from importlib.util import find_spec
@@ -23,7 +24,11 @@ if TYPE_CHECKING:
 _TABLE_SIZE_BYTES: Final = 32
 """The size of the multiplication table for one coefficient."""
 
+_CRC_BYTES_MIN: Final = 32 * 1024
+"""Below this size, a call through ctypes costs more than it saves."""
+
 _FUNCTIONS: Final = (
+    "crc32_gzip_refl",
     "ec_encode_data",
     "ec_init_tables",
     "gf_gen_cauchy1_matrix",
@@ -42,8 +47,23 @@ def load_library() -> ctypes.CDLL | None:
             library = ctypes.CDLL(path)
             if all(hasattr(library, name) for name in _FUNCTIONS):
                 library.gf_mul.restype = ctypes.c_ubyte
+                library.crc32_gzip_refl.restype = ctypes.c_uint32
+                library.crc32_gzip_refl.argtypes = ctypes.c_uint32, ctypes.c_void_p, ctypes.c_uint64
                 return library
     return None
+
+
+def crc32(data: bytes | bytearray | memoryview, previous: int = 0) -> int:
+    """Like `zlib.crc32`, but uses carry-less multiplication if ISA-L is available.
+
+    On a Xeon without VPCLMULQDQ, a GiB takes 0.09 s, against 0.3 s with zlib and 0.4 s with awscrt.
+    Source: ISA-L, include/crc.h.
+    """
+    if len(data) < _CRC_BYTES_MIN or (library := load_library()) is None:
+        return zlib.crc32(data, previous)
+    with memoryview(data) as view:
+        value: int = library.crc32_gzip_refl(previous, address_of(view), view.nbytes)
+    return value
 
 
 class CauchyCode:

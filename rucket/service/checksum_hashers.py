@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 import awscrt.checksums  # type: ignore[import-untyped]
 import msgspec
 
+from rucket.cluster.isa_l import crc32
 from rucket.model.objects.checksums import ChecksumAlgorithm
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ class _XxHasher:
 
 
 _NEW_HASHERS: dict[ChecksumAlgorithm, Callable[[], Hasher]] = {
-    ChecksumAlgorithm.CRC32: partial(_CrcHasher, awscrt.checksums.crc32, 4),
+    ChecksumAlgorithm.CRC32: partial(_CrcHasher, crc32, 4),
     ChecksumAlgorithm.CRC32C: partial(_CrcHasher, awscrt.checksums.crc32c, 4),
     ChecksumAlgorithm.CRC64NVME: partial(_CrcHasher, awscrt.checksums.crc64nvme, 8),
     ChecksumAlgorithm.SHA1: partial(hashlib.sha1, usedforsecurity=False),

@@ -1,6 +1,7 @@
 """The direct calls to ISA-L give the same bytes as PyECLib, which remains the fallback."""
 
 import random
+import zlib
 from types import SimpleNamespace
 
 import pytest
@@ -93,3 +94,15 @@ def test_buffers_that_do_not_fit_never_reach_the_library(sources, target):
 
     with pytest.raises(ValueError, match="differ in size"):
         code.compute(views, {2: memoryview(target)})
+
+
+@pytest.mark.parametrize("has_library", [True, False])
+def test_crc32_equals_zlib(monkeypatch, has_library):
+    if not has_library:
+        monkeypatch.setattr(isa_l, "load_library", lambda: None)
+    seeded = random.Random(2)
+    for size_bytes in (0, 1, 32 * 1024 - 1, 32 * 1024, *seeded.sample(range(len(STRIPE)), 20)):
+        start, previous = seeded.randrange(64), seeded.getrandbits(32)
+        data = STRIPE[start : start + size_bytes]
+        for each in (data, bytearray(data), memoryview(STRIPE)[start : start + size_bytes]):
+            assert isa_l.crc32(each, previous) == zlib.crc32(data, previous)

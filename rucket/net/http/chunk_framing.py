@@ -1,9 +1,9 @@
 """Removes the chunked transfer coding from a buffer in place. Source: RFC 9112 §7.1.
 
 llhttp copies all data that passes through it, so this module skips the data of each chunk itself.
-It also reads a size line that consists of digits alone. llhttp validates everything else: any other
-size line, a line that arrives in pieces, the last chunk and the trailers. The accepted framing is
-therefore the same as llhttp's, except that extensions and trailers have a size limit.
+It also reads the digits of an ordinary size line. llhttp validates everything else: extensions, any
+other size line, a line that arrives in pieces, the last chunk and the trailers. The accepted framing
+is therefore the same as llhttp's, except that extensions and trailers have a size limit.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ METADATA_BYTES_MAX: Final = 16 * 1024
 CHUNKED_HEAD: Final = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
 
 _CRLF: Final = b"\r\n"
-_PLAIN_SIZE_LINE: Final = re.compile(rb"([1-9a-fA-F][0-9a-fA-F]{0,14})\r\n")
+_SIZE_LINE: Final = re.compile(rb"0{0,64}+([1-9a-fA-F][0-9a-fA-F]{0,14}+)(;[^\r\n]{0,1024}+)?\r\n")
+_BARE_LINE_END: Final = re.compile(rb"\r[^\n]|(?<!\r)\n")
 _DIGITS: Final = re.compile(rb"[0-9a-fA-F]+")
 
 
@@ -42,13 +43,25 @@ class _Progress:
         self.is_complete = True
 
 
+def _new_parser(progress: _Progress | None) -> httptools.HttpRequestParser:
+    parser = httptools.HttpRequestParser(progress)
+    parser.feed_data(CHUNKED_HEAD)
+    return parser
+
+
+def _validate(parser: httptools.HttpRequestParser, framing: bytes | bytearray) -> None:
+    try:
+        parser.feed_data(framing)
+    except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+        raise MalformedBodyError(str(error)) from error
+
+
 class _Metadata:
     """Validates a size line with llhttp. After the last chunk, it also validates the trailers."""
 
     def __init__(self) -> None:
         self._progress = _Progress()
-        self._parser = httptools.HttpRequestParser(self._progress)
-        self._parser.feed_data(CHUNKED_HEAD)
+        self._parser = _new_parser(self._progress)
         self._text = bytearray()
 
     def feed(self, line: bytearray) -> int | None:
@@ -60,11 +73,11 @@ class _Metadata:
         """
         if len(self._text) + len(line) > METADATA_BYTES_MAX:
             raise MalformedBodyError("the chunk extensions or trailers are too long")
+        start = max(0, len(self._text) - 1)
         self._text += line
-        try:
-            self._parser.feed_data(line)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
-            raise MalformedBodyError(str(error)) from error
+        if _BARE_LINE_END.search(self._text, start):  # llhttp 8, in httptools 0.6.0, accepts these.
+            raise MalformedBodyError("a line of the chunked encoding does not end with CRLF")
+        _validate(self._parser, line)
         if not self._progress.has_size:
             return None
         digits = _DIGITS.match(self._text)
@@ -78,15 +91,17 @@ class ChunkFraming:
     Attributes:
         data_bytes: how many bytes of the current chunk's data have not arrived yet.
         has_ended: whether the last chunk and the trailers have arrived.
+        line_count: how many size lines and trailers, or parts of them, have been read.
     """
 
-    __slots__ = ("_due", "_metadata", "data_bytes", "has_ended")
+    __slots__ = ("_due", "_extensions", "_metadata", "data_bytes", "has_ended", "line_count")
 
     def __init__(self) -> None:
-        self.data_bytes = 0
+        self.data_bytes = self.line_count = 0
         self.has_ended = False
         self._due = b""  # the missing part of the CRLF after a chunk's data
         self._metadata: _Metadata | None = None
+        self._extensions: httptools.HttpRequestParser | None = None
 
     def strip(self, buffer: bytearray, start: int, end: int) -> tuple[int, int]:
         """Decodes `buffer[start:end]`, and moves its data so that the data begins at `start`.
@@ -120,10 +135,15 @@ class ChunkFraming:
         return filled, position
 
     def _read_line(self, buffer: bytearray, position: int, end: int) -> int:
+        self.line_count += 1
         if self._metadata is None:
-            if plain := _PLAIN_SIZE_LINE.match(buffer, position, end):
-                self.data_bytes = int(plain[1], 16)
-                return plain.end()
+            if line := _SIZE_LINE.match(buffer, position, end):
+                if extensions := line[2]:
+                    # A substitute chunk of one byte returns the parser to the start of a line.
+                    self._extensions = self._extensions or _new_parser(None)
+                    _validate(self._extensions, b"1%b\r\nx\r\n" % extensions)
+                self.data_bytes = int(line[1], 16)
+                return line.end()
             self._metadata = _Metadata()
         # A size line and a body both end with LF, so llhttp never sees data or the next request.
         stop = buffer.find(b"\n", position, end) + 1 or end

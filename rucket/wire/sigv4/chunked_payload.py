@@ -32,11 +32,14 @@ from rucket.model.errors import IncompleteBody, InvalidRequest, S3Error, Signatu
 from rucket.wire.sigv4.signature import sign
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from rucket.wire.sigv4.payload_hash import PayloadKind
     from rucket.wire.sigv4.signature import SigningContext
 
 SIZE_LINE_BYTES_MAX = 512
 TRAILER_BYTES_MAX = 8 * 1024
+CHUNKS_PER_STEP = 1024
 _SIZE_DIGITS_MAX = 16
 _TAIL_BYTES_MAX = 4
 _EMPTY_SHA256 = hashlib.sha256(b"").hexdigest()
@@ -104,21 +107,21 @@ class ChunkedPayloadDecoder:
             IncompleteBody: the payload is longer than ``decoded_length``.
             InvalidRequest: the framing or a trailer is malformed.
         """
-        pieces: list[memoryview] = []
-        view = memoryview(data)
+        return list(self._pieces(data, memoryview(data)))
+
+    def _pieces(self, data: bytes | bytearray, view: memoryview) -> Iterator[memoryview]:
         position, end = 0, len(data)
         while position < end:
             if self._state is _State.DATA:
                 piece = view[position : position + self._chunk_remaining]
                 position += len(piece)
                 self._consume_data(piece)
-                pieces.append(piece)
+                yield piece
             elif self._state is _State.DONE:
                 self._consume_tail(data[position : position + _TAIL_BYTES_MAX + 1])
                 break
             else:
                 position = self._consume_line(data, position)
-        return pieces
 
     def feed_in_place(self, data: bytearray) -> bytearray:
         """Like `feed`, but removes the framing in place and returns the same buffer.
@@ -126,14 +129,24 @@ class ChunkedPayloadDecoder:
         This avoids a second buffer, and it moves the bytes while they are still in the CPU cache
         after hashing.
         """
+        for _ in self.feed_in_steps(data):
+            pass
+        return data
+
+    def feed_in_steps(self, data: bytearray) -> Iterator[None]:
+        """Like `feed_in_place`, but pauses after every `CHUNKS_PER_STEP` chunks.
+
+        A large buffer of tiny chunks takes seconds, so an event loop must run between the steps.
+        """
         size_bytes = 0
         with memoryview(data) as target:
-            for piece in self.feed(data):
+            for count, piece in enumerate(self._pieces(data, target), 1):
                 with piece:
                     target[size_bytes : size_bytes + len(piece)] = piece
                     size_bytes += len(piece)
+                if not count % CHUNKS_PER_STEP:
+                    yield
         del data[size_bytes:]
-        return data
 
     def finish(self) -> dict[str, str]:
         """Checks that the body is complete. Call this after the last `feed`.

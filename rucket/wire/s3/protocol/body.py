@@ -328,7 +328,9 @@ class RequestBody(Body):
         buffer = data if isinstance(data, bytearray) else bytearray(data)
         if self._hashes_chunks and len(buffer) > DECODED_INLINE_BYTES_MAX:
             return await self._tasks.run_blocking(decoder.feed_in_place, buffer)
-        return decoder.feed_in_place(buffer)
+        for _ in decoder.feed_in_steps(buffer):
+            await self._tasks.sleep(0)
+        return buffer
 
     def _too_large(self, size_bytes: int) -> EntityTooLarge:
         return EntityTooLarge(

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
 from rucket.wire.sigv4.chunked_payload import (
+    CHUNKS_PER_STEP,
     SIZE_LINE_BYTES_MAX,
     TRAILER_BYTES_MAX,
     ChunkedPayloadDecoder,
@@ -243,3 +244,13 @@ def test_changed_trailer_is_refused() -> None:
     assert refusal(SIGNED_TRAILER, body.replace(b"AAAAAA==", b"AAAABB==")).code == (
         "SignatureDoesNotMatch"
     )
+
+
+def test_tiny_chunks_are_decoded_in_steps() -> None:
+    context = context_of(PayloadKind.STREAMING_UNSIGNED_TRAILER)
+    chunks = [bytes([number % 251]) for number in range(3 * CHUNKS_PER_STEP + 1)]
+    buffer = bytearray(encode(context, chunks))
+
+    steps = list(ChunkedPayloadDecoder(context, len(chunks)).feed_in_steps(buffer))
+
+    assert (len(steps), buffer) == (3, b"".join(chunks))

@@ -12,6 +12,10 @@ bench-page: .venv/installed ## Write the tables of docs/reference/performance.md
 bench-disks: .venv/installed ## Compare machines with several disks with MinIO: make bench-disks ARGS="--minio FILE --mc FILE --hard-disks"
 	@.venv/bin/python -m loadtests.bench.disks $(ARGS)
 
+.PHONY: bench-sdk
+bench-sdk: .venv/installed ## Compare boto3's multipart transfers over TLS with MinIO: make bench-sdk ARGS="--minio FILE"
+	@.venv/bin/python -m loadtests.bench.sdk $(ARGS)
+
 .PHONY: bench-engines
 bench-engines: .venv/installed ## Compare SQLite with LMDB on the rows of the metadata index
 	@.venv/bin/python -m tests.benchmarks.engines $(ARGS)
@@ -31,6 +35,10 @@ bench-console: .venv/installed ## Fail if a console page is too large or too slo
 .PHONY: requests-gate
 requests-gate: .venv/installed ## Fail if a request calls many more functions than in a released version
 	@.venv/bin/python -m tests.benchmarks.request_gate $(ARGS)
+
+.PHONY: uploads-gate
+uploads-gate: .venv/installed ## Fail if boto3's uploads over TLS call many more functions per MiB than the stored baseline
+	@.venv/bin/python -m tests.benchmarks.upload_gate $(ARGS)
 
 .PHONY: bench-blobs
 bench-blobs: .venv/installed ## Measure durable blob writes per second, as files and in segments

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-PUBLISHED = ("single", "random-reads", "throughput", "disks")
+PUBLISHED = ("single", "random-reads", "throughput", "disks", "sdk")
 """The sections that have tables on the page. The other sections only print their tables."""
 
 _SINGLE = "^16 clients (PUT|GET [0-9]+ KiB|GET 1 MiB|DELETE|mixed|LIST (1000 keys|50 folders))"
@@ -84,6 +84,7 @@ SECTIONS = (
         ("minio", "baseline"),
     ),
     Section("disks", _DISKS, f"{_FEW_OBJECTS} --sizes large", _QUICK_DISKS, ("minio", "baseline")),
+    Section("sdk", "loadtests.bench.sdk", "", "--rounds 1 --mib 16", ("minio", "baseline")),
     Section("small-replicas", _DISKS, _MEDIUM_OBJECTS, _QUICK_DISKS, ("minio", "baseline")),
     Section(
         "small-fragments",

@@ -11,7 +11,7 @@ from typing import Any
 from typing_extensions import override
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
-from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
+from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_certificate, create_homes
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.installation import scripts_directory
@@ -26,6 +26,7 @@ class OnDisks(Deployment):
 
     Args:
         prefix: A wrapper command that must `exec` the server.
+        uses_tls: Whether clients connect with TLS.
     """
 
     def __init__(
@@ -35,12 +36,19 @@ class OnDisks(Deployment):
         disks: Sequence[Sequence[Path]],
         program: Path,
         prefix: Sequence[str],
+        *,
+        uses_tls: bool = False,
     ) -> None:
         self.disks = [disk for node in disks for disk in node]
         homes, ports = create_homes(folder, len(disks)), find_free(LOOPBACK, len(disks))
         key = secrets.token_hex(16)
-        endpoint = Endpoint(name, LOOPBACK, ports[0], "bench", key, other_ports=ports[1:])
-        drives = [
+        certificates = homes[0] / "certificates"
+        ca_file = create_certificate(certificates) if uses_tls else None
+        endpoint = Endpoint(
+            name, LOOPBACK, ports[0], "bench", key, other_ports=ports[1:], ca_file=ca_file
+        )
+        arguments = ["--certs-dir", str(certificates)] if uses_tls else []
+        arguments += [
             f"{endpoint.node(number).url if len(disks) > 1 else ''}{disk}"
             for number, node in enumerate(disks)
             for disk in node
@@ -49,7 +57,7 @@ class OnDisks(Deployment):
         servers = []
         for port, home in zip(ports, homes, strict=True):
             address = f"{LOOPBACK}:{port}"
-            command = [*prefix, str(program.absolute()), "server", "--address", address, *drives]
+            command = [*prefix, str(program.absolute()), "server", "--address", address, *arguments]
             variables = {**self._variables(address), **root, "MINIO_BROWSER": "off"}
             servers.append(Server(command, home, variables))
         # With this query, a node is ready only if the other nodes have a write quorum without it.
@@ -76,9 +84,11 @@ class RucketOnDisks(OnDisks):
         *,
         name: str = "Rucket",
         program: Path | None = None,
+        uses_tls: bool = False,
     ) -> None:
         self._given = variables or {}
-        super().__init__(name, folder, disks, program or scripts_directory() / "rucket", prefix)
+        program = program or scripts_directory() / "rucket"
+        super().__init__(name, folder, disks, program, prefix, uses_tls=uses_tls)
 
     @override
     def scrub(self) -> float:
@@ -129,9 +139,10 @@ class MinioOnDisks(OnDisks):
         *,
         program: Path,
         mc: Path | None = None,
+        uses_tls: bool = False,
     ) -> None:
         self._mc = mc
-        super().__init__("MinIO", folder, disks, program, prefix)
+        super().__init__("MinIO", folder, disks, program, prefix, uses_tls=uses_tls)
 
     @override
     def scrub(self) -> float:

@@ -75,7 +75,9 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
             ]
         shutil.rmtree(home)
         for transfer in TRANSFERS:
-            by_store = [[s for s in samples if (s.workload, s.store) == (transfer, n)] for n in names]
+            by_store = [
+                [s for s in samples if (s.workload, s.store) == (transfer, n)] for n in names
+            ]
             rows.append(row_of(f"{transfer}, {LAYOUTS[disk_count]}", *by_store))
     published = [{name: cell for name, cell in row.items() if BASELINE not in name} for row in rows]
     title = "boto3 over TLS"
@@ -119,7 +121,9 @@ def _round(store: OnDisks, clients: Executor, source: Path, round_index: int) ->
         latencies_s = tuple(clients.map(work, copies))
         elapsed_s, cpu_s = time.monotonic() - started_s, store.processes.cpu_s() - before_s
         size_bytes = CLIENT_COUNT * source.stat().st_size
-        yield Sample(name, transfer, round_index, latencies_s, size_bytes, elapsed_s, 0, cpu_s, None)
+        yield Sample(
+            name, transfer, round_index, latencies_s, size_bytes, elapsed_s, 0, cpu_s, None
+        )
     for copy in copies:
         if not filecmp.cmp(source, copy, shallow=False):
             raise LoadError(f"{name}: the download of {copy.name} differs from the uploaded file")

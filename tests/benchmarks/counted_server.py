@@ -24,7 +24,13 @@ if TYPE_CHECKING:
 
 COUNT_BYTES = 8
 UNCOUNTED = frozenset(
-    {"Connection.get_buffer", "Connection.buffer_updated", "SSLObject.read", "SSLObject.pending", "HttpServer._poll"}
+    {
+        "Connection.get_buffer",
+        "Connection.buffer_updated",
+        "SSLObject.read",
+        "SSLObject.pending",
+        "HttpServer._poll",
+    }
 )
 
 

@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 
 BASELINE = Path(__file__).with_name("upload_baseline.json")
 PART_MIB, PART_COUNT = 8, 16
-_SETTINGS = {"RUCKET__SERVER__WORKERS": "1", "RUCKET__SERVER__BODY_MEMORY_BYTES_MAX": str(256 * MIB)}
+_SETTINGS = {
+    "RUCKET__SERVER__WORKERS": "1",
+    "RUCKET__SERVER__BODY_MEMORY_BYTES_MAX": str(256 * MIB),
+}
 
 
 def calls_per_mib(disk_count: int, folder: Path) -> float:

@@ -11,7 +11,13 @@ from typing import Any
 from typing_extensions import override
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
-from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_certificate, create_homes
+from loadtests.bench.servers.deployment import (
+    LOOPBACK,
+    Deployment,
+    Server,
+    create_certificate,
+    create_homes,
+)
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.installation import scripts_directory

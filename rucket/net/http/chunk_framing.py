@@ -2,8 +2,8 @@
 
 llhttp copies all data that passes through it, so this module skips the data of each chunk itself.
 It also reads the digits of an ordinary size line. llhttp validates everything else: extensions, any
-other size line, a line that arrives in pieces, the last chunk and the trailers. The accepted framing
-is therefore the same as llhttp's, except that extensions and trailers have a size limit.
+other size line, a line that arrives in pieces, the last chunk and the trailers. The accepted
+framing is therefore the same as llhttp's, except that extensions and trailers have a size limit.
 """
 
 from __future__ import annotations

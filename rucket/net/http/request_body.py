@@ -28,6 +28,13 @@ This avoids an extra buffer when chunk signatures make a body slightly larger th
 READ_AHEAD_BYTES_MAX: Final = 256 * 1024
 """How far a read may go beyond the current chunk, and therefore beyond the end of the body."""
 
+LINES_PER_READ_MAX: Final = 256
+SHORT_READ_AHEAD_BYTES: Final = 1024
+"""Replaces `READ_AHEAD_BYTES_MAX` once a read has contained more than `LINES_PER_READ_MAX` lines.
+
+Large reads of tiny chunks would keep the event loop from serving other clients.
+"""
+
 _UNKNOWN_BYTES: Final = 1 << 80
 
 
@@ -266,11 +273,12 @@ class ChunkedBody(BufferedBody):
     the data that follows a size line in the same read is moved.
     """
 
-    __slots__ = ("_error", "_framing")
+    __slots__ = ("_error", "_framing", "_read_ahead_bytes")
 
     def __init__(self, budget: BufferBudget | None = None) -> None:
         super().__init__(_UNKNOWN_BYTES, budget)
         self._framing = ChunkFraming()
+        self._read_ahead_bytes = READ_AHEAD_BYTES_MAX
         self._error: str | None = None
 
     @property
@@ -284,18 +292,20 @@ class ChunkedBody(BufferedBody):
 
     @override
     def space(self) -> memoryview:
-        return super().space()[: self._framing.data_bytes + READ_AHEAD_BYTES_MAX]
+        return super().space()[: self._framing.data_bytes + self._read_ahead_bytes]
 
     @override
     def advance(self, size_bytes: int) -> bytes:
         """See `BufferedBody.advance`. The next call of `feed` reports invalid framing."""
-        start = self._filled_bytes
+        start, line_count = self._filled_bytes, self._framing.line_count
         end = start + size_bytes
         try:
             data_end, body_end = self._framing.strip(self._buffer, start, end)
         except MalformedBodyError as error:
             self._error = str(error)
             return b""
+        if self._framing.line_count - line_count > LINES_PER_READ_MAX:
+            self._read_ahead_bytes = SHORT_READ_AHEAD_BYTES
         if not self._framing.has_ended:
             return super().advance(data_end - start)
         self._filled_bytes, self._remaining_bytes = data_end, 0

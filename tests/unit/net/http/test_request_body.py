@@ -12,6 +12,8 @@ from rucket.net.http.chunk_framing import METADATA_BYTES_MAX
 from rucket.net.http.request_body import (
     BULK_BUFFER_BYTES,
     LARGE_BUFFER_BYTES,
+    LINES_PER_READ_MAX,
+    SHORT_READ_AHEAD_BYTES,
     SMALL_BUFFER_BYTES,
     BufferedBody,
     ChunkedBody,
@@ -145,6 +147,13 @@ class TestChunkedBody:
 
         with pytest.raises(MalformedBodyError, match="too long"):
             body.feed(bytearray(filler * 20))
+
+    def test_tiny_chunks_are_read_in_small_portions(self) -> None:
+        body = ChunkedBody()
+
+        body.feed(bytearray(b"1\r\na\r\n" * (LINES_PER_READ_MAX + 1)))
+
+        assert len(body.space()) == SHORT_READ_AHEAD_BYTES
 
 
 def _body_and_wire(

@@ -56,7 +56,7 @@ def load_library() -> ctypes.CDLL | None:
 def crc32(data: bytes | bytearray | memoryview, previous: int = 0) -> int:
     """Like `zlib.crc32`, but uses carry-less multiplication if ISA-L is available.
 
-    On a Xeon without VPCLMULQDQ, a GiB takes 0.09 s, against 0.3 s with zlib and 0.4 s with awscrt.
+    On an AMD EPYC, a GiB took 0.09 s, against 0.3 s with zlib and 0.4 s with awscrt.
     Source: ISA-L, include/crc.h.
     """
     if len(data) < _CRC_BYTES_MIN or (library := load_library()) is None:

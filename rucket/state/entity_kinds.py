@@ -1,8 +1,17 @@
 """The registry of all replicated entity kinds. This module performs no I/O.
 
-To add a kind, declare an `EntityKind` and list it in `KINDS`. Storage, replication between regions,
-full sync, backup, restore and `rucket verify` need no other change. A kind needs a `View` only if
-other rows are derived from it, or if its writes have preconditions.
+To add a kind:
+
+1. Declare an `EntityKind`. If the current cluster version is already released, set `since_version`
+   to the next one.
+2. List the kind in `KINDS`. A fact about a user goes into `rucket.state.iam.user_facts.USER_KINDS`
+   instead, so that it is sent and deleted together with its user.
+3. Add a sample value to `tests/unit/service/test_entity_kinds.py`.
+4. Write entities with `PutEntities`. Read them with the kind's `get` and `entities_of`.
+
+Storage, replication between regions, full sync, backup, restore and `rucket verify` need no other
+change. A kind needs a `View` only if other rows are derived from it, or if its writes have
+preconditions.
 """
 
 from __future__ import annotations

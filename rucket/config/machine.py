@@ -29,6 +29,8 @@ class MachineSettings(Section):
             node uses two consecutive ports. By default, the nodes use free ports on loopback.
         direct_reads: let every gateway read the fragments of large objects from all disks. With
             ``false``, only a disk's own node opens its files, and large GETs need more CPU time.
+        direct_writes: let every gateway also write those fragments, if `direct_reads` is set. With
+            ``false``, large PUTs need more CPU time.
         stale_reads: after too many disks have failed, start and serve reads even if the remaining
             metadata may be outdated. Clients can then miss the latest writes, and get deleted
             objects and revoked permissions.
@@ -39,6 +41,7 @@ class MachineSettings(Section):
     grow_to: int = Field(default=0, ge=0, le=DISK_COUNT_MAX)
     peer_bind: OptionalAddress = ""
     direct_reads: bool = True
+    direct_writes: bool = True
     stale_reads: bool = False
 
     @model_validator(mode="after")

@@ -16,7 +16,8 @@ from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import msgpack_decoder
-from rucket.ports.machine import Machine, MachineView, NodeProgress, SharedDevice
+from rucket.observe.log import process_name
+from rucket.ports.machine import Machine, MachineView, NodeProgress, SharedDevice, StoreOffer
 from rucket.runtime.thread_states import is_runnable
 
 if TYPE_CHECKING:
@@ -55,6 +56,10 @@ class Readiness(NamedTuple):
 
 class _Devices(NamedTuple):
     shared: tuple[SharedDevice, ...] = ()
+
+
+class _Offer(NamedTuple):
+    store: StoreOffer | None = None
 
 
 class SharedValue(Generic[T]):
@@ -118,6 +123,27 @@ class AppliedPositions:
         return (max(self._positions) or None) if self._barriers[self._places[node]] else None
 
 
+class DirectWriters:
+    """Records which gateways are writing to the devices of each node, in one byte per pair."""
+
+    def __init__(self, nodes: Iterable[str], gateways: Iterable[tuple[str, str]]) -> None:
+        self._places = {each: place for place, each in enumerate(gateways)}
+        self._marks = {name: mmap.mmap(-1, max(1, len(self._places))) for name in nodes}
+
+    def mark(self, gateway: tuple[str, str], owner: str, *, is_writing: bool) -> None:
+        """Records whether a gateway is writing to a node's devices."""
+        self._marks[owner][self._places[gateway]] = is_writing
+
+    def forget(self, gateway: tuple[str, str]) -> None:
+        """Removes the marks of a gateway that has stopped."""
+        for owner in self._marks:
+            self.mark(gateway, owner, is_writing=False)
+
+    def are_writing_to(self, owner: str) -> bool:
+        """Returns whether any gateway is writing to a node's devices."""
+        return any(self._marks[owner][:])
+
+
 class MachineBoard:
     """The values that a machine's processes share.
 
@@ -127,7 +153,7 @@ class MachineBoard:
     Attributes:
         view: written by the supervisor.
         progress, devices: written by the maintenance process of each node, by the node's name.
-        readiness: written by each gateway.
+        readiness, writers: written by each gateway.
         positions: written by each node, and kept when a node stops.
     """
 
@@ -139,6 +165,16 @@ class MachineBoard:
         }
         self.readiness = {each: SharedValue(Readiness()) for each in gateways}
         self.positions = AppliedPositions(self.progress)
+        self.writers = DirectWriters(self.progress, self.readiness)
+        self._offers = {name: SharedValue(_Offer(), _DEVICES_SIZE_BYTES) for name in self.progress}
+
+    def offer_store(self, node: str, offer: StoreOffer) -> None:
+        """Offers a node's store until the node stops. Only the node's supervisor may call this."""
+        self._offers[node].write(_Offer(offer))
+
+    def offer_of(self, node: str) -> StoreOffer | None:
+        """See `Machine.offer_of`."""
+        return self._offers[node].read().store if node in self._offers else None
 
     def rivals_of(self, gateway: tuple[str, str]) -> list[Readiness]:
         """Returns the readiness of the other nodes' gateways on the same port."""
@@ -156,11 +192,18 @@ class MachineBoard:
             keeps_devices: whether its devices stay on offer, since some of its disks may work.
         """
         self.progress[node].clear()
+        self._offers[node].clear()
         if not keeps_devices:
             self.devices[node].clear()
-        for (other_node, _), value in self.readiness.items():
-            if other_node == node:
+        for gateway, value in self.readiness.items():
+            if gateway[0] == node:
                 value.clear()
+                self.writers.forget(gateway)
+
+
+def gateway_name() -> str:
+    """Returns the name of this gateway process within its node."""
+    return process_name().rpartition("/")[2]
 
 
 class BoardLink(Machine):
@@ -185,6 +228,19 @@ class BoardLink(Machine):
     @override
     def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
         return self._board.devices[node].read().shared
+
+    @override
+    def offer_of(self, node: str) -> StoreOffer | None:
+        return self._board.offer_of(node)
+
+    @override
+    def is_serving(self, node: str) -> bool:
+        readiness = self._board.readiness
+        return any(value.read().pid for (name, _), value in readiness.items() if name == node)
+
+    @override
+    def set_writing(self, node: str, *, is_writing: bool) -> None:
+        self._board.writers.mark((self._node, gateway_name()), node, is_writing=is_writing)
 
     @override
     def record_position(self, sequence_number: int) -> None:

@@ -12,9 +12,8 @@ import socket
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.daemon.machine_board import BoardLink
+from rucket.daemon.machine_board import BoardLink, gateway_name
 from rucket.daemon.port_sharing import share_port
-from rucket.observe.log import process_name
 from rucket.service.health_checks import HealthChecks
 from rucket.service.minority_reads import may_read_without_majority
 
@@ -117,7 +116,7 @@ class Siblings:
     def share_port(self, context: GatewayContext, server: HttpServer) -> None:
         """Starts `rucket.daemon.port_sharing` for a gateway that has begun to listen."""
         assert self._board is not None, "only the gateway of a machine gets a listener"
-        sharing = share_port(context, server, self._board, (self._node, _gateway_name()))
+        sharing = share_port(context, server, self._board, (self._node, gateway_name()))
         self._sharing = context.tasks.spawn_essential(sharing, "port-sharing")
 
     def stop_listening(self) -> None:
@@ -125,25 +124,23 @@ class Siblings:
         if self._sharing is not None:
             self._sharing.cancel()
         if self._board is not None:
-            self._board.readiness[self._node, _gateway_name()].clear()
+            self._board.readiness[self._node, gateway_name()].clear()
             stop_listening(self._own()[1])
 
     async def await_drained(self, context: GatewayContext, deadline_s: float) -> None:
         """Keeps this node available until the other gateways have finished their requests."""
-        if self._barrier is None:
+        if self._barrier is None or self._board is None:
             return
         self._barrier.set_serving(self._own()[0], is_serving=False)
         # Ctrl-C reaches this node at the same time as the machine's supervisor.
         await context.tasks.sleep(_POLL_INTERVAL_S)
-        while self._barrier.is_draining and context.clock.monotonic_s() < deadline_s:
+        while context.clock.monotonic_s() < deadline_s and (
+            self._barrier.is_draining or self._board.writers.are_writing_to(self._node)
+        ):
             await context.tasks.sleep(_POLL_INTERVAL_S)
 
     def _own(self) -> tuple[int, socket.socket]:
-        return self._listeners[_gateway_name()]
-
-
-def _gateway_name() -> str:
-    return process_name().rpartition("/")[2]
+        return self._listeners[gateway_name()]
 
 
 def stop_listening(listener: socket.socket) -> None:

@@ -6,6 +6,8 @@ directory locked. A process that has shut down therefore closes its descriptors 
 supervisor treats that process as exited.
 
 A process with a possible write in progress keeps its locks, because that write could still arrive.
+Direct writes to another node's disks are exempt, because these locks do not protect those disks. At
+worst, such a write adds a complete fragment that nothing references.
 """
 
 from __future__ import annotations
@@ -16,25 +18,45 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rucket.daemon.handshake import DETACHED
-from rucket.runtime.worker_threads import are_only_readers_busy
+from rucket.runtime.worker_threads import are_only_readers_busy, is_any_pool_busy
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Callable, Collection
 
 _unreaped: set[int] = set()
+_direct_writers: list[Callable[[], bool]] = []
+_foreign_path_parts: set[str] = set()
+
+
+def watch_direct_writes(is_busy: Callable[[], bool]) -> None:
+    """Registers a function that returns whether a thread may be stuck on another node's disk."""
+    _direct_writers.append(is_busy)
+
+
+def leave_files_open(path_part: str) -> None:
+    """Marks the files whose paths contain a string as the files of another node."""
+    _foreign_path_parts.add(path_part)
+
+
+def _is_foreign(descriptor: int) -> bool:
+    path = os.readlink(f"/proc/self/fd/{descriptor}")  # noqa: PTH115 -- not a file
+    return any(part in path for part in tuple(_foreign_path_parts))
 
 
 def detach_if_reading(supervisor_pipe: int, held_descriptors: Collection[int]) -> None:
     """Releases this process's locks and sockets if a read may be stuck. The caller must then exit.
 
-    Files that are open only for reading stay open, because closing them may wait for their disk.
+    Files that are open only for reading and the files of other nodes stay open, because closing
+    them may wait for their disk.
     """
-    if not are_only_readers_busy():
+    is_writing_directly = any(is_busy() for is_busy in _direct_writers)
+    if not (are_only_readers_busy() or (is_writing_directly and not is_any_pool_busy())):
         return
     descriptors = set(map(int, os.listdir("/proc/self/fd")))  # noqa: PTH208 -- not files
     for descriptor in descriptors - {supervisor_pipe, *held_descriptors}:
         with suppress(OSError):  # The descriptor of the listing is already closed.
-            if fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY:
+            is_writable = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY
+            if is_writable and not _is_foreign(descriptor):
                 os.close(descriptor)
     for descriptor in held_descriptors:  # These include the lock of the data directory.
         with suppress(OSError):

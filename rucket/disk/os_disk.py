@@ -44,7 +44,8 @@ def require_marker(marker: Path) -> None:
     The file disappears when its disk is unmounted, so nothing is created on the disk below. The
     rule applies to this process and to the processes that it forks afterwards.
     """
-    _markers.append(marker)
+    if marker not in _markers:
+        _markers.append(marker)
     _marked_directories[str(marker.parent)] = marker
 
 
@@ -68,6 +69,12 @@ def pin_directory(lock_path: Path, descriptor: int) -> Iterator[None]:
         yield
     finally:
         _pins.pop(prefix, None)
+
+
+def pinned_file_id(directory: Path) -> tuple[int, int]:
+    """Returns the device and inode numbers of the lock file that pins a directory."""
+    _, status = _pins[os.path.join(directory, "")]
+    return status.st_dev, status.st_ino
 
 
 def check_pins(path: str) -> None:

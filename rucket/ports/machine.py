@@ -110,6 +110,23 @@ class SharedDevice(msgspec.Struct, frozen=True):
     share: float
 
 
+class StoreOffer(msgspec.Struct, frozen=True):
+    """What the gateways of other nodes need to write to a running node's devices.
+
+    Attributes:
+        started_s: when the node was started, which distinguishes its runs.
+        lock_file_id: the device and inode numbers of the data directory's lock file.
+        devices: the path of each device, and whether the device is draining.
+    """
+
+    started_s: float
+    address: str
+    data_dir: str
+    lock_file_id: tuple[int, int]
+    devices: tuple[tuple[str, bool], ...]
+    old_devices: tuple[str, ...]
+
+
 class Machine(Protocol):
     """A node's link to its machine's supervisor. No method blocks."""
 
@@ -128,6 +145,20 @@ class Machine(Protocol):
     def devices_of(self, node: str) -> tuple[SharedDevice, ...]:
         """Returns the devices that a node of this machine offers."""
         ...
+
+    def offer_of(self, node: str) -> StoreOffer | None:
+        """Returns a node's offer, or None unless the node is running on this machine."""
+        del node
+        return None
+
+    def is_serving(self, node: str) -> bool:
+        """Returns whether a node has a gateway that has started and is not stopping."""
+        del node
+        return False
+
+    def set_writing(self, node: str, *, is_writing: bool) -> None:
+        """Records whether this gateway is writing to the devices of another node."""
+        del node, is_writing
 
     def record_position(self, sequence_number: int) -> None:
         """Records that this node is about to apply the commands up to a position."""

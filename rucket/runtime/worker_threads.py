@@ -39,6 +39,11 @@ def are_only_readers_busy() -> bool:
     return {pool.only_reads for pool in _POOLS if pool.is_busy} == {True}
 
 
+def is_any_pool_busy() -> bool:
+    """Returns whether this process has calls in progress."""
+    return any(pool.is_busy for pool in _POOLS)
+
+
 class WorkerThreads:
     """A bounded thread pool that grows to the peak number of concurrent calls.
 

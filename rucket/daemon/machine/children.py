@@ -20,6 +20,7 @@ from rucket.daemon.process_control import name_process
 from rucket.daemon.process_slot import ProcessSlot, describe_exit
 from rucket.daemon.server import run_server
 from rucket.daemon.shutdown import KILL_WAIT_S
+from rucket.daemon.sibling_stores import describe_store
 from rucket.daemon.siblings import SIBLINGS, stop_listening
 from rucket.datadir.machine_records import RECORD_NAME
 from rucket.disk.os_disk import require_marker
@@ -145,7 +146,13 @@ class Node(Child):
             forget_replaced_devices(store, plan)
             metrics = addresses.metrics[self.name]
             own = node_settings(settings, store, plan, addresses.peers, metrics)
-            return run_server(own, notify_ready)
+
+            def offer_store() -> None:
+                address = str(addresses.peers[self.name])
+                self._board.offer_store(self.name, describe_store(own.storage, address, now))
+                notify_ready()
+
+            return run_server(own, offer_store)
 
         self.plan = plan
         self._board.forget_node(self.name)

@@ -479,8 +479,14 @@ def _build_client(
     if settings.cluster.is_enabled:
         from rucket.daemon.wiring.replicas import connect_cluster
 
+        writes_directly = settings.machine.direct_reads and settings.machine.direct_writes
         cluster = connect_cluster(
-            settings.cluster, index, directory, sends_heartbeats=is_maintenance, machine=machine
+            settings.cluster,
+            index,
+            directory,
+            sends_heartbeats=is_maintenance,
+            machine=machine,
+            storage=settings.storage if serves_requests and writes_directly else None,
         )
     devices = open_node_devices(
         directory,

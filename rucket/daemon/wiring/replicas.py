@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.blobs.coded_blobs import is_fragment_run
@@ -36,6 +36,8 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.membership.identity import identity_of
+from rucket.daemon.sibling_stores import MachineSibling
+from rucket.daemon.stuck_readers import watch_direct_writes
 from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import open_blocking_index
@@ -59,10 +61,11 @@ from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.model.feature_versions import LINK_VERSION
 from rucket.net.clients.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.clients.outbound_proxy import DIRECT
+from rucket.net.cluster.direct_uploads import DirectUploads
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
-from rucket.observe.metrics.device_metrics import DirectReadMetrics
+from rucket.observe.metrics.device_metrics import DirectReadMetrics, DirectWriteMetrics
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
@@ -73,6 +76,7 @@ from rucket.runtime.running_time import RUNNING_TIME, RunningClock
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
+from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
@@ -86,6 +90,7 @@ if TYPE_CHECKING:
 
     from rucket.config.cluster import ClusterSettings
     from rucket.config.settings import Settings
+    from rucket.config.storage import StorageSettings
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_resources import JobResources
@@ -164,6 +169,7 @@ def connect_cluster(
     *,
     sends_heartbeats: bool = True,
     machine: Machine | None = None,
+    storage: StorageSettings | None = None,
 ) -> ClusterParts | None:
     """Creates this process's clients for all peers, or returns None on a standalone server. The
     caller must close the result.
@@ -171,6 +177,7 @@ def connect_cluster(
     Args:
         directory: holds the files in which the processes of this node share the state of the peers.
         sends_heartbeats: whether this process writes those files. All other processes read them.
+        storage: if given, this gateway writes fragments directly to the disks of its machine.
     """
     if not settings.is_enabled:
         return None
@@ -195,6 +202,24 @@ def connect_cluster(
                 tick=RUNNING_TIME.tick,
             )
 
+    def connect_directly(node: ClusterNode) -> DirectUploads | None:
+        if machine is None or storage is None:
+            return None
+        if all(each.node != node.name for each in machine.view().disks):
+            return None
+        owner = MachineSibling(
+            machine, node.name, node.address, storage, lambda: members.cluster_version
+        )
+        uploads = DirectUploads(
+            owner,
+            lambda file_id: coding_of(file_id) is not None,
+            RunningClock(),
+            SystemThreads(),
+            _direct_write_metrics().record,
+        )
+        watch_direct_writes(lambda: uploads.is_busy)
+        return uploads
+
     def connect(node: ClusterNode) -> ReplicaClient:
         address = blob_address(parse_bind_address(node.address))
         url, clock = f"https://{address}", SystemClock()
@@ -212,6 +237,7 @@ def connect_cluster(
             is_tls_only=settings.tls_only,
             patience=RUNNING_TIME.patience,
             is_waiting_for_cpu=lambda: bool(machine and machine.is_waiting_for_cpu(node.name)),
+            direct=connect_directly(node),
         )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
@@ -219,6 +245,9 @@ def connect_cluster(
     if index is not None:
         cluster.update(read_cluster(index, settings))
     return cluster
+
+
+_direct_write_metrics = cache(DirectWriteMetrics)
 
 
 def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingDisks | None:

@@ -65,6 +65,7 @@ from rucket.model.messages.replica_messages import (
 from rucket.model.records import UNDECODABLE
 from rucket.net.clients.http_client import IDLE_S_MAX
 from rucket.net.cluster.bulk_dialer import BulkDialer
+from rucket.net.cluster.direct_uploads import DirectUploads, Fragment
 from rucket.net.cluster.https_upload import (
     PEER_ERRORS,
     SYNC_TIMEOUT_S,
@@ -135,6 +136,7 @@ class ReplicaClient(BlobPeer):
         is_tls_only: whether large transfers use ordinary links instead of bulk connections.
         patience: see `RunningTime.patience`.
         is_waiting_for_cpu: see `Machine.is_waiting_for_cpu`.
+        direct: writes fragments to the disks of a peer on the same machine.
 
     Attributes:
         is_late: whether a request had been waiting for some time at the last check.
@@ -153,7 +155,9 @@ class ReplicaClient(BlobPeer):
         is_tls_only: bool = False,
         patience: Callable[[], float] = lambda: 1.0,
         is_waiting_for_cpu: Callable[[], bool] = lambda: False,
+        direct: DirectUploads | None = None,
     ) -> None:
+        self._direct = direct
         self._is_waiting_for_cpu = is_waiting_for_cpu
         self._starved_s = -math.inf
         self._patience = patience
@@ -197,6 +201,8 @@ class ReplicaClient(BlobPeer):
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
+        if self._direct is not None:
+            self._direct.close()
         self._link.close(SYNC_TIMEOUT_S)  # This waits for the writes of the bulk link as well.
         self._bulk_link.close(0.0)
         self._stream_link.close(0.0)
@@ -220,6 +226,8 @@ class ReplicaClient(BlobPeer):
     @property
     @override
     def backlog_s(self) -> float:
+        if self._direct is not None:
+            return max(self._link.backlog_s, self._direct.backlog_s)
         return self._link.backlog_s
 
     @property
@@ -246,6 +254,8 @@ class ReplicaClient(BlobPeer):
         self._detector.resume(now_s)
         for link in self._links:
             link.check()
+        if self._direct is not None:
+            self._direct.check(is_reachable=not self._is_unreachable)
         self._client.close(IDLE_S_MAX)
         is_probing = self._probing is not None and not self._probing.done()
         stalled_s = self._judge(now_s, is_probing=is_probing)
@@ -764,7 +774,12 @@ class ReplicaClient(BlobPeer):
         span = self._begin_span("send replica")
         if self._watch.uses_links:
             on_done = _with_span_end(span, on_done)
-            return self._bulk_link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
+            link, direct, trace = self._bulk_link, self._direct, _trace_of(span)
+            if direct is None or not (size_bytes and direct.is_fragment(blob_id)):
+                return link.send(blob_id, size_bytes, on_done, may_skip, trace)
+            send = partial(link.send, blob_id, size_bytes, may_skip=may_skip, trace=trace)
+            fragment = Fragment(blob_id, size_bytes, on_done, may_skip, send)
+            return direct.send(fragment, is_reachable=not self.is_unreachable)
         return HttpsUpload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
 
     def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:

@@ -277,3 +277,33 @@ class DirectReadMetrics:
     def record(self, result: DirectRead) -> None:
         """Counts a read."""
         self._counters[result].inc()
+
+
+@enum.unique
+class DirectWrite(enum.StrEnum):
+    """The result of a direct write to the disk of another node on the same machine."""
+
+    OK = "ok"
+    UNAVAILABLE = "unavailable"
+    BUSY = "busy"
+    STALLED = "stalled"
+    REFUSED = "refused"
+    FAILED = "failed"
+
+
+class DirectWriteMetrics:
+    """Counts the fragments of `rucket.net.cluster.direct_uploads`."""
+
+    def __init__(self) -> None:
+        writes = counter(
+            "rucket_direct_writes_total",
+            "Fragment writes to the disks of other nodes on the same machine. The results "
+            "unavailable, busy, stalled and refused are fallbacks to the owner. The result failed "
+            "means that the fragment was not stored.",
+            "result",
+        )
+        self._counters = {each: writes.labels(each.value) for each in DirectWrite}
+
+    def record(self, result: DirectWrite) -> None:
+        """Counts a fragment."""
+        self._counters[result].inc()

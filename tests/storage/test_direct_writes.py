@@ -6,9 +6,9 @@ import random
 import re
 import shutil
 import signal
-import socket
 from collections import Counter
 from contextlib import ExitStack, suppress
+from http.client import HTTPConnection
 
 import psutil
 import pytest
@@ -34,16 +34,52 @@ class Machine:
         self.paths = paths or [directory / f"data{number}" for number in range(1, 5)]
         storage = {"assume_separate_disks": True}
         self.server = machine_on(directory, self.paths, storage=storage, **config)
-        self.keys, self._numbers = [], itertools.count()
+        self.keys, self.connection = [], None
+        self._stack, self._numbers = stack, itertools.count()
         self.server.start(ready_timeout_s=WAIT_S)
         stack.callback(self.server.kill)
         client_of(self.server).create_bucket(Bucket="bulk")
 
     def put(self):
-        """A new connection may reach another node."""
+        """Without a fixed connection, each request may reach another node."""
         key = f"key-{next(self._numbers)}"
-        client_of(self.server, 1).put_object(Bucket="bulk", Key=key, Body=DATA)
+        if self.connection is None:
+            client_of(self.server, 1).put_object(Bucket="bulk", Key=key, Body=DATA)
+        else:
+            self.begin_put(self.connection, key, DATA, len(DATA))
+            assert _status(self.connection) == 200
         self.keys.append(key)
+
+    def begin_put(self, connection, key, start, size_bytes):
+        parameters = {"Bucket": "bulk", "Key": key}
+        url = client_of(self.server).generate_presigned_url("put_object", parameters)
+        connection.request("PUT", url[url.index("/bulk") :], start, {"Content-Length": size_bytes})
+
+    def connect_to(self, node):
+        def connect():
+            connection = HTTPConnection(*self.server.address, timeout=WAIT_S)
+            self._stack.callback(connection.close)
+            key = f"probe-{next(self._numbers)}"
+            self.begin_put(connection, key, b"", 0)
+            status, pattern = _status(connection), re.compile(f'"(node-.)/gateway.*/{key}[?]')
+            found = wait_until(lambda: pattern.search(self.server.log_path.read_text()))
+            return (found[1], status) == (node, 200) and connection
+
+        return wait_until(connect, self.server.log_tail, WAIT_S)
+
+    def begin_direct_put(self, node, number):
+        """Returns a connection that lacks `DATA`, once `node` has a file open on another's disk."""
+
+        def has_open_file():
+            (gateway,) = (it for it in self.processes_of(node - 1) if "gateway" in it.name())
+            with os.scandir(f"/proc/{gateway.pid}/fd") as entries:
+                targets = [os.readlink(each) for each in entries]  # noqa: PTH115
+            return any(re.match(f"{self.paths[number]}/blobs.*/#", each) for each in targets)
+
+        connection = self.connect_to(f"node-{node}")
+        self.begin_put(connection, "late", 3 * DATA, 4 * len(DATA))
+        wait_until(has_open_file, self.server.log_tail, WAIT_S, retry_on=OSError)
+        return connection
 
     def put_until(self, condition):
         def attempt():
@@ -79,6 +115,12 @@ class Machine:
         return list(filter(has_lock, self.server.processes()))
 
 
+def _status(connection):
+    with connection.getresponse() as response:
+        response.read()
+        return response.status
+
+
 def _fragments(path):
     return list(path.glob("blobs_*/f*/**/b3" + "?" * 30))
 
@@ -87,7 +129,7 @@ def _files(path):
     return {(each, each.stat().st_mtime_ns) for each in path.rglob("*") if each.is_file()}
 
 
-def test_each_disk_gets_one_fragment_and_a_killed_node_is_left_alone_until_it_runs(tmp_path):
+def test_each_disk_gets_one_fragment_and_killing_loses_no_object(tmp_path):
     with ExitStack() as stack:
         machine = Machine(stack, tmp_path)
         machine.put_until_counted("ok", 9)
@@ -98,15 +140,10 @@ def test_each_disk_gets_one_fragment_and_a_killed_node_is_left_alone_until_it_ru
         wait_until(lambda: len(counts()) == 1, lambda: str(counts()), WAIT_S)
         assert min(counts()) >= len(machine.keys)
 
-        supervisor = psutil.Process(machine.server.pid)
-        supervisor.suspend()  # The node is not restarted.
         for process in machine.processes_of(1):
             with suppress(psutil.NoSuchProcess):
                 process.kill()
-        machine.put_until(lambda: len(_fragments(machine.paths[1])) < max(counts()) - 2)
-        supervisor.resume()
-
-        wait_until(lambda: len(machine.processes_of(1)) > 3, machine.server.log_tail, WAIT_S)
+        machine.put_until(lambda: machine.server.log_path.read_text().count("node is ready") > 3)
         machine.put_until_counted("ok", 9)
         machine.server.kill()
         machine.server.start(ready_timeout_s=WAIT_S)
@@ -117,32 +154,15 @@ def test_a_stopping_node_waits_for_the_uploads_to_its_disk(tmp_path):
     with ExitStack() as stack:
         machine = Machine(stack, tmp_path, cluster={"level": "durable"})
         machine.put_until_counted("ok", 9)
-        server, log = machine.server, machine.server.log_path
-        url = client_of(server).generate_presigned_url("put_object", {"Bucket": "bulk", "Key": "k"})
-        host, _, target = url.removeprefix("http://").partition("/")
-        upload = stack.enter_context(socket.create_connection(server.address, WAIT_S))
-        head = f"PUT /{target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {4 * len(DATA)}\r\n\r\n"
-        upload.sendall(head.encode() + 3 * DATA)
-
-        def writes_to(number):
-            """Returns whether another node has an unfinished file on a disk."""
-            own = machine.processes_of(number)
-            for process in (each for each in server.processes() if each not in own):
-                with suppress(OSError), os.scandir(f"/proc/{process.pid}/fd") as entries:
-                    targets = [os.readlink(each) for each in entries]  # noqa: PTH115
-                    if any(re.match(f"{machine.paths[number]}/blobs.*/#", it) for it in targets):
-                        return True
-            return False
-
-        (number, *_) = wait_until(lambda: list(filter(writes_to, (1, 2))), server.log_tail, WAIT_S)
-        supervisor, *children = machine.processes_of(number)
+        server, upload = machine.server, machine.begin_direct_put(2, 2)
+        supervisor, *children = machine.processes_of(2)
         supervisor.terminate()
-        wait_until(lambda: "shutting down" in log.read_text(), server.log_tail, WAIT_S)
-        psutil.wait_procs(children, 2)  # Without the upload, this would suffice to stop.
-        upload.sendall(DATA)
+        wait_until(lambda: "shutting down" in server.log_path.read_text(), server.log_tail, WAIT_S)
+        psutil.wait_procs(children, 2)  # Without the upload, the node would stop in this time.
+        upload.send(DATA)
 
-        assert upload.recv(4096).startswith(b"HTTP/1.1 200")
-        assert client_of(server).get_object(Bucket="bulk", Key="k")["Body"].read() == 4 * DATA
+        assert _status(upload) == 200
+        assert client_of(server).get_object(Bucket="bulk", Key="late")["Body"].read() == 4 * DATA
 
 
 def test_swapped_and_unmounted_disks_get_no_files(tmp_path):
@@ -180,20 +200,15 @@ def test_a_hung_disk_stops_neither_the_writes_nor_the_shutdown_of_the_other_node
         machine = Machine(stack, tmp_path, [each.path for each in disks])
         stack.callback(disks[3].thaw)
         machine.put_until_counted("ok", 9)
-        # This upload has a file open on the disk when the disk begins to hang.
-        url = client_of(machine.server).generate_presigned_url(
-            "put_object", {"Bucket": "bulk", "Key": "k"}
-        )
-        host, _, target = url.removeprefix("http://").partition("/")
-        head = f"PUT /{target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {3 * len(DATA)}\r\n\r\n"
-        with ExitStack() as uploads:
-            for _ in range(4):
-                upload = socket.create_connection(machine.server.address, WAIT_S)
-                uploads.enter_context(upload).sendall(head.encode() + 2 * DATA)
-            disks[3].hang()
+        # The owner's own gateway would wait for the disk, so all requests go to the other nodes.
+        connections = [machine.connect_to(each) for each in ("node-2", "node-3")]
+        upload = machine.begin_direct_put(2, 3)
+        disks[3].hang()
+        upload.close()
 
-        machine.put_until_counted("stalled", 4)
-        machine.put_until_counted("ok", 4)
+        for machine.connection in connections:
+            machine.put_until_counted("stalled", 2)
+            machine.put_until_counted("ok")
         machine.verify()
         os.kill(machine.server.pid, signal.SIGTERM)
 

@@ -15,6 +15,7 @@ from rucket.daemon.machine.supervisor import MachineSupervisor
 from rucket.datadir.machine_disks import find_store
 from rucket.datadir.machine_records import DiskRecord, KnownDisk, Store
 from rucket.model.errors import DataDirectoryError
+from rucket.ports.machine import StoreOffer
 from tests.simulation.machine.hardware import Disk, Hardware, PowerCut
 from tests.simulation.machine.nodes import Nodes, Process
 from tests.simulation.machine.reads import Reads
@@ -60,6 +61,11 @@ class Run:
 
     def start_node(self, node, plan):
         node.plan, node.process = plan, Process(plan, self.hardware.bays, self.random)
+        board = self.supervisor._board
+        offer = StoreOffer(self.hardware.now_s, "", str(plan.data_dir), (0, 0), (), ())
+        board.offer_store(node.name, offer)
+        for owner in board.progress:
+            board.writers.mark((node.name, "gateway-0"), owner, is_writing=True)
 
     def step(self):
         self.hardware.now_s += 1
@@ -76,6 +82,7 @@ class Run:
                 self.reads.step(processes, supervisor._board, has_majority=has_majority)
                 self._check_sources(processes)
                 self._check_advice()
+                self._check_direct_writes()
         except (PowerCut, DataDirectoryError):
             self.supervisor = None
 
@@ -100,6 +107,18 @@ class Run:
             self._ignored_counts[disk] = (self._ignored_counts[disk] + 1) * is_ignored
             assert self._ignored_counts[disk] < _REACTION_STEP_COUNT, (
                 f"{disk.name} has data that the store lacks, but it is not read"
+            )
+
+    def _check_direct_writes(self):
+        """Only a running node offers its disks, and only a running gateway delays a node's stop."""
+        board, nodes = self.supervisor._board, self.supervisor._nodes
+        running = {each.name for each in nodes if each.process and not each.is_killed}
+        for node in nodes:
+            assert node.name in running or not board.offer_of(node.name), (
+                f"{node.name} is down, but still accepts direct writes"
+            )
+            assert running or not board.writers.are_writing_to(node.name), (
+                f"{node.name} waits for the direct writes of a node that is down"
             )
 
     def _check_advice(self):

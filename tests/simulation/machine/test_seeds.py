@@ -6,7 +6,7 @@ import pytest
 
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.rebuilding import Rebuilding
-from rucket.daemon.machine_board import AppliedPositions
+from rucket.daemon.machine_board import AppliedPositions, MachineBoard
 from tests.simulation.machine.run import MachineFailedError, run_seed
 
 _SEEDS = range(25)
@@ -15,6 +15,7 @@ _PLANTED_BUGS = {
     "it is not read": (Rebuilding, "sources", property(lambda _: {})),
     "is still needed": (DiskSet, "is_complete", property(lambda disks: disks.has_all_disks)),
     "serves outdated reads": (AppliedPositions, "required_of", lambda *_: 1),
+    "still accepts direct writes": (MachineBoard, "forget_node", lambda *_, **__: None),
     "without a majority": (
         Rebuilding,
         "_adopt",

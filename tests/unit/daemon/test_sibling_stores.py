@@ -7,20 +7,27 @@ from types import SimpleNamespace
 
 import pytest
 
+from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.fragment_runs import RunEncoder
 from rucket.config.storage import DeviceSettings, StorageSettings
 from rucket.daemon.machine_board import BoardLink, MachineBoard, Readiness
 from rucket.daemon.sibling_stores import MachineSibling, describe_store
 from rucket.datadir.data_directory import LOCK_NAME
 from rucket.datadir.machine_records import RECORD_NAME
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
+from rucket.disk import os_file
 from rucket.disk.os_disk import pin_directory
 from rucket.disk.os_file import OsFile
+from rucket.model.encoding.raw_buffers import address_of
 from rucket.model.errors import DeviceError, OperatingError
 from rucket.model.identifiers.slot_ids import slot_ids
+from rucket.net.cluster.direct_uploads import DirectUploads, Fragment
 from rucket.runtime.system import SystemRandom
+from rucket.runtime.system_threads import SystemThreads
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.device_flags import DeviceFlag
+from tests.support.polling import wait_until
 
 ADDRESS, GATEWAY = "127.0.0.1:9010", ("owner", "gateway-0")
 
@@ -80,6 +87,28 @@ def test_the_owner_finds_each_slot_on_another_disk(node):
     assert len({node.own.blobs.holder_of(each) for each in slots}) == 2
     with closing(node.own.blobs.open(slots[1])) as reader:
         assert reader.read(0, 4) == b"data"
+
+
+def test_an_encoders_runs_reach_the_disk_without_a_copy(node, monkeypatch):
+    coder, size_bytes, encoded, written, stored = coder_for(Profile(2, 2)), 6 << 20, [], [], []
+    sibling, pwrite = node.sibling(), os.pwrite
+    monkeypatch.setattr(sibling, "set_writing", lambda **_: None)
+    monkeypatch.setattr(os_file, "open_direct", os.dup)  # Not every file system has direct I/O.
+    monkeypatch.setattr(os, "pwrite", lambda *it: written.append(address_of(it[1])) or pwrite(*it))
+    clock = SimpleNamespace(monotonic_s=float)
+    uploads = DirectUploads(sibling, bool, clock, SystemThreads(), lambda _: None)
+    fragment = Fragment(_slots()[0], coder.fragment_size_bytes(size_bytes), stored.append, bool, 0)
+    upload = uploads.send(fragment, is_reachable=True)
+
+    def send(runs):
+        encoded.append(runs[0])
+        upload.write_parts([runs[0]])
+
+    RunEncoder(coder, size_bytes, None).write(bytes(size_bytes), send)
+    upload.finish()
+
+    assert wait_until(lambda: stored) == [True]
+    assert written[:3] == [address_of(each) for each in encoded[:3]]
 
 
 def test_a_device_that_the_owner_has_flagged_gets_no_fragment(node):

@@ -409,7 +409,7 @@ class _Upload(ReplicaUpload):
                     writer.finish()
                 else:
                     writer.write(chunk.data)
-                del chunk  # The writer may reuse the memory while this thread waits.
+                del chunk  # This frees the memory while the thread waits.
                 self._end_call()
         except Exception as error:
             if isinstance(error, (OperatingError, OSError)):

@@ -13,7 +13,12 @@ from rucket.cluster.erasure import Coder
 from rucket.cluster.fragments import open_fragments, sibling_disks
 from rucket.cluster.fragments.gathering import Gathering
 from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S, HEDGE_AFTER_S_MAX, HedgeDelay
-from rucket.model.errors import CorruptionError, DeviceUnavailableError, OverloadedError
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceUnavailableError,
+    OperatingError,
+    OverloadedError,
+)
 from rucket.model.messages.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
 from rucket.ports.blob_streams import BlobRange
@@ -290,6 +295,19 @@ def test_fragments_are_written_in_runs_of_whole_pages_and_keep_their_format(worl
     sizes = [len(run) for (run,) in world.members.peers[0].chunks[:-1]]
     assert {size % PAGE_BYTES for size in sizes} == {0}
     assert min(sizes) >= STRIPE_BYTES
+
+
+@pytest.mark.parametrize("surplus_bytes", [-STRIPE_BYTES, -1, 1])
+def test_a_blob_of_another_size_than_announced_is_not_stored(world, surplus_bytes):
+    writer = world.start_write(9 * STRIPE_BYTES)
+    writer.write(bytes(9 * STRIPE_BYTES + surplus_bytes))
+
+    with pytest.raises(OperatingError, match="was announced with"):
+        writer.finish()
+    writer.abort()
+
+    assert not any(node.blobs for node in world.nodes.values())
+    assert world.memory.transfer_bytes == 0
 
 
 def test_stalled_readers_leave_memory_for_uploads_and_do_not_block_other_reads(world):

@@ -87,6 +87,7 @@ class Node(Store):
         self.chunks = chunks
         return SimpleNamespace(
             write_parts=chunks.append,
+            abort=chunks.clear,
             finish=lambda: on_done(link.upload(blob_id, size_bytes, chunks)),
         )
 
@@ -142,13 +143,16 @@ class TransferWorld:
     def transferred_bytes(self):
         return sum(node.link.transferred_bytes for node in self.nodes.values())
 
-    def write(self, data):
+    def start_write(self, size_bytes):
         blob_id = new_coded_blob_id(0, *self.coder.profile, self._tokens)
         holders = holders_of(self.members.map, blob_id)
         writer = FragmentWriters(
-            blob_id, len(data), self.coder, self.local, self._threads, self.budget
+            blob_id, size_bytes, self.coder, self.local, self._threads, self.budget
         )
-        writer.start(self.members, holders, len(holders))
+        return writer.start(self.members, holders, len(holders))
+
+    def write(self, data):
+        writer = self.start_write(len(data))
         step = self.random.randint(1, 3 * self.coder.stripe_size_bytes)
         for start in range(0, len(data), step):
             writer.write(data[start : start + step])

@@ -9,6 +9,7 @@ import struct
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rucket.model.encoding.raw_buffers import PAGE_SIZE_BYTES, address_of
 from rucket.model.messages.bulk_handshake import BulkOffer, decode_offer
 from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster import bulk_records
@@ -59,6 +60,18 @@ def test_messages_survive_any_segmentation(*, is_encrypted: bool, step_bytes: in
     stream = b"".join(_record(writer, head, body[:5], body[5:]) for head, body in messages)
 
     assert _feed(reader, stream, step_bytes) == [head + body for head, body in messages]
+
+
+@BOTH_MODES
+def test_a_large_body_is_received_on_a_page_boundary(*, is_encrypted: bool) -> None:
+    writer, reader = _pair(is_encrypted=is_encrypted)
+    record = _record(writer, b"head", bytes(1 << 20))
+    _feed(reader, record[:-1])
+    reader.spaces()[0][:] = record[-1:]
+
+    (message,) = reader.advance(1)
+
+    assert address_of(message[len(b"head") :]) % PAGE_SIZE_BYTES == 0
 
 
 def test_a_body_is_copied_if_it_cannot_be_decrypted_in_place(

@@ -1,4 +1,4 @@
-"""Reads the quotas and the imports of all buckets, for metrics."""
+"""Reads the quotas of all buckets and accounts, and the imports, for metrics."""
 
 from __future__ import annotations
 
@@ -6,17 +6,20 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.model.buckets.quotas import QUOTA
+from rucket.model.buckets.quotas import QUOTA, BucketQuota
 from rucket.model.objects.imports import IMPORT, is_importing
 from rucket.observe.metrics.quota_metrics import QuotaReading
+from rucket.state.buckets.account_quotas import accounts_with_quota
 from rucket.state.buckets.bucket_scan import buckets_with
-from rucket.state.quotas import usage_of
-from rucket.state.rows import find_statistics
+from rucket.state.iam.user_facts import ACCOUNT_QUOTA
+from rucket.state.quotas import account_usage, usage_of
+from rucket.state.rows import find_statistics, find_user_name
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
+    from rucket.model.records import BucketInfo, QuotaCounters
     from rucket.ports.index import Snapshot
+    from rucket.state.quotas import Usage
 
 
 class QuotaReader:
@@ -34,6 +37,12 @@ class QuotaReader:
             buckets = buckets_with(snapshot, QUOTA)
             return [reading for bucket in buckets for reading in _readings(snapshot, bucket)]
 
+    def account_quotas(self) -> list[QuotaReading]:
+        """Returns every limit of an account."""
+        with self._opened().snapshot() as snapshot:
+            owner_ids = accounts_with_quota(snapshot)
+            return [reading for each in owner_ids for reading in _account_readings(snapshot, each)]
+
     def importing_buckets(self) -> list[str]:
         """Returns the names of the buckets that an import blocks."""
         with self._opened().snapshot() as snapshot:
@@ -49,13 +58,22 @@ def _readings(snapshot: Snapshot, bucket: BucketInfo) -> list[QuotaReading]:
     statistics = find_statistics(snapshot, bucket.bucket_id)
     if statistics is None or statistics.quota is None:
         return []
-    quota, usage = statistics.quota, usage_of(statistics)
+    return _limit_readings(bucket.name, statistics.quota, usage_of(statistics))
+
+
+def _account_readings(snapshot: Snapshot, owner_id: str) -> list[QuotaReading]:
+    name = find_user_name(snapshot, "canonical_id", owner_id) or owner_id
+    quota = ACCOUNT_QUOTA.get(snapshot, owner_id) or BucketQuota()
+    return _limit_readings(name, quota, account_usage(snapshot, owner_id))
+
+
+def _limit_readings(
+    name: str, quota: QuotaCounters | BucketQuota, usage: Usage
+) -> list[QuotaReading]:
     limits = (
         ("bytes", quota.max_bytes, usage.size_bytes),
         ("objects", quota.max_objects, usage.object_count),
     )
     return [
-        QuotaReading(bucket.name, unit, limit, used)
-        for unit, limit, used in limits
-        if limit is not None
+        QuotaReading(name, unit, limit, used) for unit, limit, used in limits if limit is not None
     ]

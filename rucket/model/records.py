@@ -360,6 +360,8 @@ class BucketStatistics(Record, frozen=True):
         versioning: a copy of `BucketInfo.versioning`, so that a write reads only this bucket row.
         quota: None if the bucket has no quota. The field is then omitted from the row.
         is_importing: whether an import excludes other writers. The row omits a false value.
+        quota_account_id: the owner's canonical ID while the owner's account has a quota. `quota` is
+            then set, even if it has no limits. The row omits an empty value.
     """
 
     object_count: int = 0
@@ -371,6 +373,7 @@ class BucketStatistics(Record, frozen=True):
     versioning: str = ""
     quota: QuotaCounters | None = None
     is_importing: bool = False
+    quota_account_id: str = ""
 
 
 class MultipartUpload(Record, frozen=True):

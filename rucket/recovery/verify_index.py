@@ -25,11 +25,13 @@ from rucket.ports.index import Table
 from rucket.recovery.report import Area
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
+from rucket.state.buckets.account_quotas import accounts_with_quota
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.inspection.recount import recount_quota
 from rucket.state.inspection.row_contents import extents_of, read_full_row, row_problems
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.keys.master_key_usage import key_usage
+from rucket.state.quotas import account_usage, summed_usage
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -93,6 +95,7 @@ class IndexCheck:
                 self._read_table(snapshot, table)
             if self.is_intact:
                 self._compare_parts(snapshot)
+                self._compare_account_usage(snapshot)
                 self._compare_key_usage(snapshot)
         if self.is_intact:
             self._compare()
@@ -202,6 +205,16 @@ class IndexCheck:
         if usage.uncounted_from is None and stored != self.key_ids:
             detail = f"the counters show {stored} rows, but the index contains {dict(self.key_ids)}"
             self._report.add(Area.INDEX, "the usage of master keys", detail)
+
+    def _compare_account_usage(self, snapshot: Snapshot) -> None:
+        for owner_id in accounts_with_quota(snapshot):
+            stored, actual = account_usage(snapshot, owner_id), summed_usage(snapshot, owner_id)
+            if stored != actual:
+                detail = (
+                    f"the counters show {tuple(stored)} bytes and objects, but the buckets contain "
+                    f"{tuple(actual)}. Clear the account's quota and set it again to recount"
+                )
+                self._report.add(Area.INDEX, f"the usage of account {owner_id}", detail)
 
     def _compare_parts(self, snapshot: Snapshot) -> None:
         for bucket_id, counters in self._counters.items():

@@ -103,6 +103,8 @@ _U64_MAX = 2**64 - 1
 _APPLIED_VALUE = struct.Struct(">QQ")
 
 APPLIED = b"applied"
+ACCOUNT_USAGE_PREFIX = b"account-usage/"
+ACCOUNT_USAGE = struct.Struct(">qq")
 NEXT_BUCKET_ID = b"next_bucket_id"
 REBALANCE_PAUSED = b"moving_paused"
 PLACEMENT = b"placement"
@@ -207,9 +209,9 @@ class _StatisticsCodec(Codec[BucketStatistics]):
 
     @override
     def encode(self, record: BucketStatistics) -> bytes:
-        if record.is_importing:
+        if record.quota_account_id:
             return self._prefix + _encoder.encode(record)
-        end = -2 if record.quota is None else -1
+        end = -1 if record.is_importing else -3 if record.quota is None else -2
         return self._prefix + _encoder.encode(msgspec.structs.astuple(record)[:end])
 
 
@@ -462,14 +464,55 @@ def find_statistics(snapshot: Snapshot, bucket_id: int) -> BucketStatistics | No
 
 
 def put_statistics(transaction: Transaction, bucket_id: int, statistics: BucketStatistics) -> None:
-    """Writes the counters of a bucket."""
+    """Writes the counters of a bucket, and updates the usage of an account that has a quota."""
+    if statistics.quota_account_id:
+        _remove_from_account(transaction, bucket_id)
+        _add_to_account(transaction, statistics, 1)
     key = _U64.pack(bucket_id)
     transaction.put(Table.BUCKET_STATISTICS, key, STATISTICS.encode(statistics))
 
 
 def delete_statistics(transaction: Transaction, bucket_id: int) -> None:
     """Removes the counters of a bucket."""
+    _remove_from_account(transaction, bucket_id)
     transaction.delete(Table.BUCKET_STATISTICS, _U64.pack(bucket_id))
+
+
+def counted_usage(statistics: BucketStatistics) -> tuple[int, int]:
+    """Returns the bytes and the objects of a bucket that count toward quotas."""
+    upload_bytes = 0 if statistics.quota is None else statistics.quota.upload_bytes
+    return (
+        statistics.size_bytes + statistics.noncurrent_size_bytes + upload_bytes,
+        statistics.object_count + statistics.noncurrent_count + statistics.upload_count,
+    )
+
+
+def find_account_usage(snapshot: Snapshot, owner_id: str) -> tuple[int, int] | None:
+    """Returns the bytes and the objects of an account, or None if the account has no quota."""
+    value = snapshot.get(Table.META, ACCOUNT_USAGE_PREFIX + owner_id.encode())
+    return None if value is None else ACCOUNT_USAGE.unpack(value)
+
+
+def put_account_usage(
+    transaction: Transaction, owner_id: str, size_bytes: int, object_count: int
+) -> None:
+    """Writes the usage of an account that has a quota."""
+    value = ACCOUNT_USAGE.pack(size_bytes, object_count)
+    transaction.put(Table.META, ACCOUNT_USAGE_PREFIX + owner_id.encode(), value)
+
+
+def _remove_from_account(transaction: Transaction, bucket_id: int) -> None:
+    stored = find_statistics(transaction, bucket_id)
+    if stored is not None and stored.quota_account_id:
+        _add_to_account(transaction, stored, -1)
+
+
+def _add_to_account(transaction: Transaction, statistics: BucketStatistics, sign: int) -> None:
+    owner_id, (size_bytes, object_count) = statistics.quota_account_id, counted_usage(statistics)
+    if (old := find_account_usage(transaction, owner_id)) is not None:
+        put_account_usage(
+            transaction, owner_id, old[0] + sign * size_bytes, old[1] + sign * object_count
+        )
 
 
 def find_object(snapshot: Snapshot, bucket_id: int, key: str) -> ObjectMetadata | None:

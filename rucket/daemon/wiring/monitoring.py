@@ -18,7 +18,7 @@ from rucket.devices.disk_views import disk_views
 from rucket.observe.metrics.health_metrics import SpeedMetrics
 from rucket.observe.metrics.import_metrics import ImportMetrics
 from rucket.observe.metrics.metric_memory import process_metrics
-from rucket.observe.metrics.quota_metrics import QuotaMetrics
+from rucket.observe.metrics.quota_metrics import AccountQuotaMetrics, QuotaMetrics
 from rucket.observe.metrics.redundancy_metrics import RedundancyMetrics
 from rucket.observe.metrics.role_metrics import RoleMetrics
 from rucket.observe.metrics.server_metrics import StoredMetrics
@@ -51,6 +51,7 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
         RoleMetrics(OpenRoleReader(str(data_dir))),
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(buckets := QuotaReader(str(data_dir))),
+        AccountQuotaMetrics(buckets.account_quotas),
         ImportMetrics(buckets.importing_buckets),
     ]
 

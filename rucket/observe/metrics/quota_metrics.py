@@ -1,4 +1,4 @@
-"""Metrics for bucket quotas."""
+"""Metrics for the quotas of buckets and accounts."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
 
 class QuotaReading(NamedTuple):
-    """A single quota limit on a bucket. `unit` is ``bytes`` or ``objects``."""
+    """A single quota limit on a bucket or an account. `unit` is ``bytes`` or ``objects``."""
 
-    bucket: str
+    name: str
     unit: str
     limit: int
     used: int
@@ -56,7 +56,46 @@ class QuotaMetrics(Collector):
                 labels=["bucket"],
             ),
         }
-        for reading in self._read():
-            families["limit", reading.unit].add_metric([reading.bucket], reading.limit)
-            families["used", reading.unit].add_metric([reading.bucket], reading.used)
-        yield from families.values()
+        yield from _filled(families, self._read())
+
+
+class AccountQuotaMetrics(Collector):
+    """Like `QuotaMetrics`, for accounts. An account has the name or the ID of its root user."""
+
+    def __init__(self, read: Callable[[], Iterable[QuotaReading]]) -> None:
+        self._read = read
+
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        """Yields the limits and the usage, by account."""
+        families = {
+            ("limit", "bytes"): GaugeMetricFamily(
+                "rucket_account_quota_limit_bytes",
+                "Size quota for all buckets of the account, in bytes.",
+                labels=["account"],
+            ),
+            ("used", "bytes"): GaugeMetricFamily(
+                "rucket_account_quota_used_bytes",
+                "Bytes that count toward the account's size quota.",
+                labels=["account"],
+            ),
+            ("limit", "objects"): GaugeMetricFamily(
+                "rucket_account_quota_limit_objects",
+                "Maximum number of objects that the account's quota allows.",
+                labels=["account"],
+            ),
+            ("used", "objects"): GaugeMetricFamily(
+                "rucket_account_quota_used_objects",
+                "Objects that count toward the account's object quota.",
+                labels=["account"],
+            ),
+        }
+        yield from _filled(families, self._read())
+
+
+def _filled(
+    families: dict[tuple[str, str], GaugeMetricFamily], readings: Iterable[QuotaReading]
+) -> Iterable[GaugeMetricFamily]:
+    for reading in readings:
+        families["limit", reading.unit].add_metric([reading.name], reading.limit)
+        families["used", reading.unit].add_metric([reading.name], reading.used)
+    return families.values()

@@ -14,6 +14,7 @@ from rucket.model.errors import InvalidArgument, InvalidRequest, NoSuchUser
 from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.model.invalid_field import InvalidField
 from rucket.ports.index import Table
+from rucket.service.admin.quotas import count_account_uploads
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.users import account_id_of, derived_account_id, user_name_of
 from rucket.service.node_versions import await_startup_version, require_version
@@ -21,15 +22,12 @@ from rucket.service.region_support import regions_behind
 from rucket.service.s3.buckets import delete_configuration, existing_bucket, put_configuration
 from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
-from rucket.state.quotas import usage_of
+from rucket.state.quotas import account_usage
 from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix
 from rucket.state.rows import (
     BUCKET,
-    find_bucket,
-    find_statistics,
     find_user,
     find_user_name,
-    owner_prefix,
     prefix_end,
     qualified_user_name,
 )
@@ -232,6 +230,8 @@ async def change_account_quota(
         return None if quota == BucketQuota() else quota
 
     await _change_attribute(context, ACCOUNT_QUOTA, "account", name, changed)
+    account = context.index.read(lambda snapshot: find_account(context.settings, snapshot, name))
+    await count_account_uploads(context, account.canonical_id)
     return get_account_quota(context, name)
 
 
@@ -245,12 +245,7 @@ def list_account_quotas(
 
 
 def _quota_view(snapshot: Snapshot, account: Holder, quota: BucketQuota) -> AccountQuotaView:
-    prefix, size_bytes, count = owner_prefix(account.canonical_id), 0, 0
-    for key, _ in snapshot.scan(Table.BUCKETS_BY_OWNER, prefix, prefix_end(prefix), 1 << 30):
-        bucket = find_bucket(snapshot, key[len(prefix) :].decode())
-        if bucket and (statistics := find_statistics(snapshot, bucket.bucket_id)):
-            usage = usage_of(statistics)
-            size_bytes, count = size_bytes + usage[0], count + usage[1]
+    size_bytes, count = account_usage(snapshot, account.canonical_id)
     return AccountQuotaView(account.name, quota.max_bytes, quota.max_objects, size_bytes, count)
 
 

@@ -13,6 +13,7 @@ from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.buckets import existing_bucket, put_configuration
+from rucket.state.buckets.account_quotas import owned_buckets
 from rucket.state.commands import ClearLeftovers
 from rucket.state.quotas import usage_of
 from rucket.state.rows import BUCKET, find_statistics
@@ -119,3 +120,16 @@ async def set_quota(
             break
         committed(await context.commits.commit(ClearLeftovers(new_commit_id(context))))
     return get_quota(context, bucket_name)
+
+
+async def count_account_uploads(context: ServiceContext, owner_id: str) -> None:
+    """Counts the uploads that predate an account's quota, which has just been set."""
+
+    def is_counting(snapshot: Snapshot) -> bool:
+        quotas = (statistics.quota for _, statistics in owned_buckets(snapshot, owner_id))
+        return any(each is not None and each.uncounted_from is not None for each in quotas)
+
+    for _ in range(_COUNTING_STEPS_MAX):
+        if not context.index.read(is_counting):
+            return
+        committed(await context.commits.commit(ClearLeftovers(new_commit_id(context))))

@@ -12,7 +12,6 @@ import msgspec
 
 from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.configurations import LIFECYCLE
-from rucket.model.buckets.quotas import QUOTA
 from rucket.model.errors import (
     ConditionalRequestConflict,
     CorruptionError,
@@ -34,7 +33,7 @@ from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
 from rucket.service.s3.kept_keys import keep_distinct
-from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits
+from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits, has_quota
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
@@ -163,7 +162,7 @@ async def put_object(
     """
     encryption = encryption or context.encryption
     record, sealer = encryption.new_object(context.random)
-    if QUOTA in bucket.configurations and payload.size_bytes is None:
+    if payload.size_bytes is None and has_quota(context, bucket):
         check = partial(check_object_fits, context, bucket, key, condition)
         payload = QuotaCheckedPayload(payload, lambda size: context.index.resolve(check, size))
     compresses = False

@@ -1,4 +1,4 @@
-"""Checks bucket quotas early, so that an over-quota write fails before its data is transferred.
+"""Checks quotas early, so that an over-quota write fails before its data is transferred.
 
 These checks only avoid useless work. `apply` makes the binding decision (`rucket.state.quotas`).
 The index must be current when the request arrives, or the caller must repeat a refused request
@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.buckets.quotas import QUOTA
 from rucket.service.commits import committed
 from rucket.state.quotas import object_growth, part_growth, quota_refusal
 from rucket.state.rows import find_object, find_statistics
@@ -23,7 +22,16 @@ if TYPE_CHECKING:
     from rucket.service.s3.ingest import ChecksummedPayload, Digest, Hasher
     from rucket.state.commands import WriteCondition
 
+EARLY_CHECK_BYTES_MIN: Final = 64 * 1024 + 1
+"""A smaller upload is not worth the lookup that shows whether its account has a quota."""
+
 _BYTES_BETWEEN_CHECKS: Final = 1024 * 1024
+
+
+def has_quota(context: ServiceContext, bucket: BucketInfo) -> bool:
+    """Returns whether a bucket or its account has a quota."""
+    statistics = context.index.read(lambda snapshot: find_statistics(snapshot, bucket.bucket_id))
+    return statistics is not None and statistics.quota is not None
 
 
 def check_object_fits(
@@ -33,7 +41,7 @@ def check_object_fits(
     condition: WriteCondition,
     size_bytes: int,
 ) -> None:
-    """Checks that a new version of an object fits in the bucket's quota.
+    """Checks that a new version of an object fits in the quotas of its bucket and account.
 
     The check is skipped if the write's precondition fails, so that the client gets the precondition
     error instead.
@@ -41,32 +49,33 @@ def check_object_fits(
     Raises:
         QuotaExceeded: The version does not fit.
     """
-    if QUOTA not in bucket.configurations:
-        return
     with context.index.snapshot() as snapshot:
         statistics = find_statistics(snapshot, bucket.bucket_id)
-        current = find_object(snapshot, bucket.bucket_id, key)
-        if statistics is None or write_refusal(condition, current, key) is not None:
+        if statistics is None or statistics.quota is None:
+            return
+        if write_refusal(condition, find_object(snapshot, bucket.bucket_id, key), key) is not None:
             return
         growth = object_growth(snapshot, bucket.bucket_id, key, size_bytes, statistics)
-    if (refusal := quota_refusal(statistics, growth)) is not None:
+        refusal = quota_refusal(snapshot, statistics, growth)
+    if refusal is not None:
         committed(refusal)
 
 
 def check_part_fits(
     context: ServiceContext, bucket: BucketInfo, upload_id: bytes, part_number: int, size_bytes: int
 ) -> None:
-    """Checks that a part fits in the bucket's quota.
+    """Checks that a part fits in the quotas of its bucket and account.
 
     Raises:
         QuotaExceeded: The part does not fit.
     """
-    if QUOTA not in bucket.configurations:
-        return
     with context.index.snapshot() as snapshot:
         statistics = find_statistics(snapshot, bucket.bucket_id)
+        if statistics is None or statistics.quota is None:
+            return
         growth = part_growth(snapshot, upload_id, part_number, size_bytes)
-    if statistics is not None and (refusal := quota_refusal(statistics, growth)) is not None:
+        refusal = quota_refusal(snapshot, statistics, growth)
+    if refusal is not None:
         committed(refusal)
 
 

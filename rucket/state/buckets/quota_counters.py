@@ -1,9 +1,9 @@
 """Maintains `BucketStatistics.quota`: a bucket's limits and the size of its incomplete uploads.
 
 The limits are copied from the bucket's quota document, which saves a row lookup on every write.
-Parts are counted only while a bucket has a quota. When a quota is first set, the existing uploads
-are counted in key order. If one command cannot count them all, a row in LEFTOVERS schedules the
-remainder for `ClearLeftovers`. This module performs no I/O.
+Parts are counted only while a bucket or its account has a quota. When a quota is first set, the
+existing uploads are counted in key order. If one command cannot count them all, a row in LEFTOVERS
+schedules the remainder for `ClearLeftovers`. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.buckets.quotas import QUOTA, quota_of
+from rucket.model.buckets.quotas import QUOTA, BucketQuota, quota_of
 from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
@@ -22,6 +22,7 @@ from rucket.state.rows import (
     PART,
     bucket_prefix,
     deferred_rows_key,
+    find_account_usage,
     find_statistics,
     key_of_upload_row,
     parts_range,
@@ -45,11 +46,15 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
-    """Updates a bucket's counters after a possible change to its quota document."""
+    """Updates a bucket's counters after a possible change to its quota or its account's quota."""
     statistics = find_statistics(transaction, bucket.bucket_id)
     if statistics is None:
         return
     configured, old = quota_of(bucket), statistics.quota
+    account_id = _quota_account_id(transaction, bucket)
+    if account_id and configured is None:
+        configured = BucketQuota()
+    statistics = msgspec.structs.replace(statistics, quota_account_id=account_id)
     if configured is None:
         if old is not None:
             _store(transaction, bucket.bucket_id, statistics, None)
@@ -63,6 +68,10 @@ def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
         new = QuotaCounters(configured.max_bytes, configured.max_objects, 0, start)
         _store(transaction, bucket.bucket_id, statistics, new)
         count_uploads(bucket.bucket_id, transaction)
+
+
+def _quota_account_id(snapshot: Snapshot, bucket: BucketInfo) -> str:
+    return "" if find_account_usage(snapshot, bucket.owner_id) is None else bucket.owner_id
 
 
 def sync_all_quota_counters(transaction: Transaction) -> None:
@@ -89,8 +98,14 @@ def count_uploads(bucket_id: int, transaction: Transaction) -> int:
     counted = msgspec.structs.replace(quota, upload_bytes=upload_bytes, uncounted_from=position)
     _store(transaction, bucket_id, statistics, counted)
     if position is not None:
-        transaction.put(Table.LEFTOVERS, deferred_rows_key(Table.BUCKET_STATISTICS, prefix), b"")
+        schedule_counting(bucket_id, transaction)
     return row_count
+
+
+def schedule_counting(bucket_id: int, transaction: Transaction) -> None:
+    """Leaves a bucket's uncounted uploads to `ClearLeftovers`."""
+    key = deferred_rows_key(Table.BUCKET_STATISTICS, bucket_prefix(bucket_id))
+    transaction.put(Table.LEFTOVERS, key, b"")
 
 
 def is_counted(quota: QuotaCounters, upload_key: bytes) -> bool:
@@ -127,6 +142,10 @@ def quota_problems(snapshot: Snapshot, bucket: BucketInfo) -> list[str]:
     if statistics is None:
         return []
     configured = quota_of(bucket) if cluster_version(snapshot) >= QUOTAS_VERSION else None
+    if statistics.quota_account_id != _quota_account_id(snapshot, bucket):
+        return ["the bucket's counters do not match its account's quota. Clear it and set it again"]
+    if statistics.quota_account_id and configured is None:
+        configured = BucketQuota()
     expected, enforced = (
         None if each is None else (each.max_bytes, each.max_objects)
         for each in (configured, statistics.quota)

@@ -64,6 +64,7 @@ def recount_bucket(snapshot: Snapshot, bucket_id: int) -> BucketStatistics:
         "" if stored is None else stored.versioning,
         None if stored is None else recount_quota(snapshot, bucket_id, stored.quota),
         stored is not None and stored.is_importing,
+        "" if stored is None else stored.quota_account_id,
     )
 
 

@@ -148,6 +148,9 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
         return DecodedRow({"name": name}, {"size_bytes": len(value)})
     if key == COMPRESSION_TOTALS:
         return DecodedRow({"name": name}, decode_totals(value)._asdict())
+    if key.startswith(rows.ACCOUNT_USAGE_PREFIX):
+        size_bytes, object_count = rows.ACCOUNT_USAGE.unpack(value)
+        return DecodedRow({"name": name}, {"size_bytes": size_bytes, "object_count": object_count})
     if key == rows.PLACEMENT:
         return DecodedRow({"name": name}, rows.AGREED_PLACEMENT.decode(value))
     return DecodedRow({"name": name}, value)

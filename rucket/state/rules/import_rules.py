@@ -196,7 +196,7 @@ def _insertion_refusal(
     growth = Usage(new.size_bytes, int(not new.is_delete_marker))
     if old is not None and not old[0].is_delete_marker:
         growth = Usage(growth.size_bytes - old[0].size_bytes, growth.object_count - 1)
-    return quota_refusal(_statistics(snapshot, bucket), growth)
+    return quota_refusal(snapshot, _statistics(snapshot, bucket), growth)
 
 
 def change_version(

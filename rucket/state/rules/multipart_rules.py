@@ -70,7 +70,8 @@ def create_upload(command: CreateMultipartUpload, hlc: int, transaction: Transac
         return IMPORT_RUNNING if statistics.is_importing else NO_IMPORT
     # A template with parts stands in for a finished upload that another region has already
     # admitted (`rucket.service.geo.requests.home_decisions`).
-    refusal = None if command.upload.template.parts else quota_refusal(statistics, Usage(0, 1))
+    is_admitted = bool(command.upload.template.parts)
+    refusal = None if is_admitted else quota_refusal(transaction, statistics, Usage(0, 1))
     if refusal is not None:
         return refusal
     upload = msgspec.structs.replace(command.upload, upload_id=command.commit_id, initiated_hlc=hlc)
@@ -92,7 +93,7 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
     if statistics.quota is not None:
         size_bytes = command.part.size_bytes
         growth = part_growth(transaction, command.upload_id, command.part_number, size_bytes)
-        if (refusal := quota_refusal(statistics, growth)) is not None:
+        if (refusal := quota_refusal(transaction, statistics, growth)) is not None:
             return refusal
         upload_key = upload_row_key(command.bucket_id, command.key, command.upload_id)
         statistics = with_upload_bytes(statistics, upload_key, growth.size_bytes)

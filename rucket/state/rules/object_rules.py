@@ -135,7 +135,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     if refusal is None and statistics.quota is not None:
         size_bytes = command.metadata.size_bytes
         growth = object_growth(transaction, command.bucket_id, command.key, size_bytes, statistics)
-        refusal = quota_refusal(statistics, growth)
+        refusal = quota_refusal(transaction, statistics, growth)
     if refusal is not None:
         return refusal
     content = command.content

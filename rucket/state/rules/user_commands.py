@@ -14,6 +14,7 @@ import msgspec
 from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchUser
 from rucket.model.records import Register
+from rucket.state.buckets.account_quotas import sync_account_quota
 from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import (
@@ -111,6 +112,7 @@ def _purge_facts(user_id: str, transaction: Transaction) -> None:
     for fact in stored_facts(transaction, user_id):
         if fact.key.kind != DELETION.number:
             purge_entity(transaction, fact.key)
+    sync_account_quota(user_id, transaction)
 
 
 def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) -> Outcome:

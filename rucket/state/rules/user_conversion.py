@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import IMPORTS_VERSION, QUOTAS_VERSION
+from rucket.model.feature_versions import IMPORTS_VERSION, QUOTAS_VERSION, TENANT_LIMITS_VERSION
 from rucket.ports.index import Table
+from rucket.state.buckets.account_quotas import accounts_with_quota, sync_account_quota
 from rucket.state.buckets.import_access import sync_all_import_flags
 from rucket.state.buckets.quota_counters import sync_all_quota_counters
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
@@ -46,6 +47,9 @@ def raise_version_and_convert(
         sync_all_quota_counters(transaction)
     if old_version < IMPORTS_VERSION <= command.version:
         sync_all_import_flags(transaction)
+    if old_version < TENANT_LIMITS_VERSION <= command.version:
+        for owner_id in accounts_with_quota(transaction):
+            sync_account_quota(owner_id, transaction)
     if (supports_entities(transaction), supports_iam_records(transaction)) != before:
         _convert_from(b"", transaction)
     return outcome

@@ -13,6 +13,7 @@ from rucket.model.errors import LimitExceeded, NoSuchAccessKey, NoSuchUser, User
 from rucket.model.feature_versions import FINAL_DELETIONS_VERSION
 from rucket.model.records import Register
 from rucket.ports.index import Table
+from rucket.state.buckets.account_quotas import sync_account_quota
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.preconditions import check_user_writes, rejection_of
@@ -152,6 +153,7 @@ def refresh_user(user_id: str, transaction: Transaction) -> None:
     if user is not None and is_converted(transaction, user_id):
         replace_user(user, with_facts(user, facts), transaction)
     index_user(user_id, transaction)
+    sync_account_quota(user_id, transaction)
 
 
 def _remove(user: User, transaction: Transaction) -> None:

@@ -10,7 +10,7 @@ from rucket.model.buckets.quotas import QUOTA
 from rucket.service.s3 import objects
 from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata
-from rucket.service.s3.quota_checks import check_object_fits
+from rucket.service.s3.quota_checks import EARLY_CHECK_BYTES_MIN, check_object_fits
 from rucket.wire.s3.objects.object_reading import write_response_headers
 from rucket.wire.s3.objects.object_request import (
     LEGAL_HOLD,
@@ -40,7 +40,8 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
     guard, admission = request.put_guard, None
     # Replicas skip this early quota check. A duplicate replica uses no additional space, but it is
     # detected only after its body has been read.
-    if QUOTA in bucket.configurations and not metadata.replication_status.regions:
+    is_large = (body.size_bytes or 0) >= EARLY_CHECK_BYTES_MIN
+    if (is_large or QUOTA in bucket.configurations) and not metadata.replication_status.regions:
         await context.index.resolve(
             check_object_fits, context, bucket, key, condition, body.size_bytes or 0
         )

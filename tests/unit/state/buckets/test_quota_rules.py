@@ -54,6 +54,8 @@ if TYPE_CHECKING:
 class Bucket:
     """Sends commands for the bucket named ``bucket``."""
 
+    name = "bucket"
+
     def __init__(self, log: AppliedLog | None = None, version: int = 5) -> None:
         self.log = log or AppliedLog()
         self.log.committed(RaiseClusterVersion(self.log.new_id(), version))
@@ -65,7 +67,7 @@ class Bucket:
         if "versioning" in command_type.__struct_fields__:
             named["versioning"] = self.versioning
         if "bucket_name" in command_type.__struct_fields__:
-            named["bucket_name"] = "bucket"
+            named["bucket_name"] = self.name
         return self.log.apply(command_type(self.log.new_id(), self.id, *fields, **named))
 
     def limit(self, max_bytes: int | None = None, max_objects: int | None = None) -> None:

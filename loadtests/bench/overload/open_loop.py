@@ -1,4 +1,4 @@
-"""Sends PUTs at a fixed rate, whether or not the store keeps up.
+"""Sends PUTs or GETs at a fixed rate, whether or not the store keeps up.
 
 Like boto3, the client sends ``Expect: 100-continue`` and reuses idle connections. Latency is
 measured from the time at which a request was due, so a slow client cannot hide a slow store.
@@ -28,7 +28,7 @@ _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The PUTs of one user.
+    """The requests of one user.
 
     Attributes:
         rate_per_s: The offered rate. If 0, `client_count` clients send requests back to back.
@@ -40,6 +40,7 @@ class Load:
     seconds: float
     rate_per_s: float = 0.0
     client_count: int = 0
+    method: str = "PUT"
 
 
 @dataclass(slots=True)
@@ -91,6 +92,8 @@ class _Client:
                 body_sha256=self._body.sha256,
                 body_size=load.size_bytes,
             )
+            if load.method == "PUT"
+            else signer.head(load.method, f"/{load.bucket}/{number}")
             for number in range(KEY_COUNT)
         ]
 
@@ -144,7 +147,8 @@ class _Client:
                 head = await reader.readuntil(b"\r\n\r\n")
             if length := _LENGTH.search(head.lower()):
                 await reader.readexactly(int(length[1]))
-            is_reusable = was_accepted and b"connection: close" not in head.lower()
+            has_sent_all = was_accepted or self._load.method != "PUT"
+            is_reusable = has_sent_all and b"connection: close" not in head.lower()
             return int(head[9:12])
         finally:
             if is_reusable:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -24,7 +25,7 @@ from loadtests.bench.program import GATE_FAILED
 from loadtests.bench.reporting.figures import summarize_samples
 from loadtests.bench.reporting.results import Result
 from loadtests.bench.reporting.throughput import BASELINE, throughput_result
-from loadtests.bench.runner import StoreUnderTest, run_rounds
+from loadtests.bench.runner import run_rounds
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import Rucket
@@ -37,6 +38,7 @@ from rucket_platform.reports.content import Text, Verdict
 class _OpenStore(NamedTuple):
     store: Store
     processes: ProcessTree | None
+    rucket_home: Path | None = None
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -52,6 +54,10 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
     with ExitStack() as stack:
         stores, servers = _open_stores(options, folder, stack)
         target = stores[0].store
+        random_reads = [each for each in workloads.values() if isinstance(each, RandomReads)]
+        for reads, each in product(random_reads, stores):
+            if each.rucket_home is not None:
+                reads.watch_index(each.store.name, each.rucket_home)
         calibration_s = measure_calibration_s()
         samples = run_rounds(stores, list(workloads.values()), rounds)
         costs = cpu_gate.costs(
@@ -74,6 +80,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         exit_code = GATE_FAILED if exceeded else 0
         result = replace(result, verdict=Verdict(not exceeded, sentence), exit_code=exit_code)
     notes = [*(each.describe() for each in client_limits), *cpu_gate.to_lines(verdicts)]
+    notes += [sentence for each in random_reads for sentence in each.describe_residency()]
     if options.quick:
         notes.append("This was a quick run, so do not publish its figures.")
     data = {"quick": options.quick, "servers": servers, "costs": costs, "verdicts": verdicts}
@@ -91,7 +98,7 @@ def _only_reads_at_random(options: argparse.Namespace) -> bool:
 
 def _open_stores(
     options: argparse.Namespace, folder: Path, stack: ExitStack
-) -> tuple[list[StoreUnderTest], dict[str, str]]:
+) -> tuple[list[_OpenStore], dict[str, str]]:
     """Return all stores, starting with the target, and their `Server` headers."""
     external = [*filter(None, [options.target]), *options.peer]
     for endpoint in () if options.allow_remote else external:
@@ -113,14 +120,17 @@ def _open_stores(
             for server in each.servers:
                 server.command = [*prefix_for(group), *server.command]
         processes[each.endpoint.name] = stack.enter_context(each).processes
-    stores: list[StoreUnderTest] = []
+    homes = {
+        it.endpoint.name: it.servers[0].home for it in (*own, *peers) if isinstance(it, Rucket)
+    }
+    stores: list[_OpenStore] = []
     servers = {}
     for endpoint in (*(each.endpoint for each in own), *external, *(p.endpoint for p in peers)):
         store = Store(endpoint, options.kept_bucket)
         servers[store.name] = store.open()
         if endpoint in external:
             stack.callback(store.close)
-        stores.append(_OpenStore(store, processes.get(store.name)))
+        stores.append(_OpenStore(store, processes.get(store.name), homes.get(store.name)))
     return stores, servers
 
 

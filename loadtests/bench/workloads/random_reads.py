@@ -9,6 +9,7 @@ import random
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import count
+from pathlib import Path
 
 import boto3
 
@@ -17,6 +18,7 @@ from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.clients.http_load import Request, Script, run_scripts
 from loadtests.bench.clients.signing import Signer
 from loadtests.bench.clients.store import CONNECTION_COUNT, Store, check_content, object_key
+from loadtests.bench.hardware.page_cache import resident_share
 from loadtests.bench.units import KIB, format_size
 from loadtests.bench.workloads.basic_workloads import VERIFY_EVERY, StagedRun
 from rucket_platform.command_line import positive_int
@@ -39,12 +41,26 @@ class RandomReads:
     size_bytes: int = KIB
     upload_connection_count: int = UPLOAD_CONNECTION_COUNT
     _readers: dict[str, Endpoint] = field(default_factory=dict, compare=False)
+    _homes: dict[str, Path] = field(default_factory=dict, compare=False)
+    _residency: dict[str, list[float]] = field(default_factory=dict, compare=False)
 
     @property
     def name(self) -> str:
         """The workload's name in the report."""
         size = format_size(self.size_bytes)
         return f"{CONNECTION_COUNT} clients random GET {size} of {self.object_count}, IAM user"
+
+    def watch_index(self, store_name: str, home: Path) -> None:
+        """Measure before each run how much of the Rucket index below `home` is in memory."""
+        self._homes[store_name] = home
+
+    def describe_residency(self) -> list[str]:
+        """Return a sentence for each watched index. A read of a cold page costs much more."""
+        return [
+            f"Before the runs of random reads, {min(shares):.0%} to {max(shares):.0%} of the index "
+            f"of {name} was in memory."
+            for name, shares in self._residency.items()
+        ]
 
     def prepare(self, store: Store) -> None:
         """Upload the objects and create the user."""
@@ -73,6 +89,10 @@ class RandomReads:
             )
             for position, key in enumerate(keys)
         ]
+
+        if store.name in self._homes:
+            share = resident_share(self._homes[store.name] / "data" / "index" / "index.db")
+            self._residency.setdefault(store.name, []).append(share)
 
         def script(first: int) -> Script:
             for position in count(first, CONNECTION_COUNT):

@@ -85,6 +85,7 @@ def test_an_iam_user_reads_random_objects(tmp_path):
     assert main([*SHORT, "--random-reads=70", "--only=IAM user", f"--report={tmp_path}"]) == 0
 
     assert "random GET 1 KiB of 70, IAM user" in next(tmp_path.glob("*.json")).read_text()
+    assert "of the index of rucket was in memory" in next(tmp_path.glob("*.md")).read_text()
 
 
 @pytest.mark.slow

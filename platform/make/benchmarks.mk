@@ -72,6 +72,10 @@ bench-refill: .venv/installed ## Measure the CPU time per blob with which three 
 bench-gate: .venv/installed ## Fail if requests take more CPU time than the stored baseline
 	@.venv/bin/python -m loadtests.bench --quick --rounds 4 --seconds 1 --only '^16 clients ((PUT|GET) (1|64) KiB|HEAD|DELETE|LIST)' --cpu-gate loadtests/bench/cpu_baseline.json $(ARGS)
 
+.PHONY: bench-light-load
+bench-light-load: .venv/installed ## Fail if a machine with eight disks wakes up too often at one small GET per second
+	@.venv/bin/python -m loadtests.bench.light_load $(ARGS)
+
 .PHONY: bench-cluster
 bench-cluster: .venv/installed ## Measure a cluster's failover, repair and throughput: make bench-cluster ARGS="--minio FILE --garage FILE --report DIR"
 	@.venv/bin/python -m loadtests.bench.cluster $(ARGS)

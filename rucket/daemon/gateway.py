@@ -227,7 +227,10 @@ def _wake_on_requests(application: Application) -> Application:
 
     def serve(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         if not scope["raw_path"].startswith(HEALTH_PREFIX):
-            ACTIVITY.note()
+            if scope["method"] in {"GET", "HEAD"}:  # `RequestRecorder` classifies it at its end.
+                ACTIVITY.note_read()
+            else:
+                ACTIVITY.note()
         return application(scope, receive, send)
 
     return serve

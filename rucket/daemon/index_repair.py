@@ -26,7 +26,7 @@ from rucket.datadir.damaged_metadata import list_set_aside, record_damage
 from rucket.datadir.metadata_mode import uses_database
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.ports.cluster import UNREACHABLE
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.recovery.rebuild_index import RebuildOptions, rebuild_locked_index
 from rucket.recovery.verify import no_progress
 from rucket.store.checkpoints.files import list_checkpoints
@@ -146,7 +146,7 @@ class IndexRepair:
         """
         reported = ""
         while self.state is not RepairState.REQUESTED:
-            await next_poll(tasks, POLL_INTERVAL_S)
+            await next_change_poll(tasks, POLL_INTERVAL_S)
             if self.state is not RepairState.FOUND:
                 continue
             try:

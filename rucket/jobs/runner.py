@@ -24,7 +24,7 @@ from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatEr
 from rucket.model.handled_errors import release_frames
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason
 from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.state.job_controls import JobControls, read_job_controls
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class StepResult(NamedTuple):
         progress: The completed fraction of the current pass, from 0 to 1, or None if unknown.
         may_yield: Whether `Job.yields` applies to this step.
         is_working: Whether the job is in the middle of its work, which keeps the server active.
-        slack_s: How much longer than `pause_s` the next step may wait on an idle server.
+        slack_s: How much longer than `pause_s` the next step may wait on a quiet server.
     """
 
     pause_s: float
@@ -88,7 +88,7 @@ Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
 
 
 def no_work(poll_s: float, due_s: float = math.inf) -> StepResult:
-    """Returns the result of a step that leaves nothing to do until there is new activity.
+    """Returns the result of a step that leaves nothing to do until the next change.
 
     Args:
         poll_s: The delay until the next step on an active server.
@@ -316,7 +316,7 @@ class Runner:
             except OperatingError as error:
                 error_reporter.report(error)
             self._report_holds()
-            await next_poll(self._ports.tasks, SWITCHES_POLL_S)
+            await next_change_poll(self._ports.tasks, SWITCHES_POLL_S)
 
     def _report_holds(self) -> None:
         now_ms = self._ports.clock.wall_ms()
@@ -357,7 +357,7 @@ class Runner:
                 self._ports.tasks.note_activity()
             await self._pause(run, result.pause_s)
             if result.slack_s and not (run.holds or run.is_requested):
-                await self._ports.tasks.wait_while_idle(result.slack_s)
+                await self._ports.tasks.wait_while_quiet(result.slack_s)
 
     async def _run_once(self, run: _JobRun) -> StepResult:
         """Runs a step unless the job is paused or belongs on another node."""

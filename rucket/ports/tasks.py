@@ -88,6 +88,25 @@ class Tasks(Protocol):
         """
         ...
 
+    async def wait_while_quiet(self, timeout_s: float = math.inf) -> None:
+        """Like `wait_while_idle`, but also waits while reads are the only activity.
+
+        The slow poll then comes at least every ten seconds.
+        """
+        ...
+
+    def aligned_pause_s(self, interval_s: float) -> float:
+        """Returns the pause of a loop that polls every `interval_s`.
+
+        On a quiet server, the pause ends at a multiple of the interval. The loops of all processes
+        then wake together and share their read barriers. The pause is at most a quarter longer.
+        """
+        ...
+
+    def note_read(self) -> None:
+        """Like `note_activity`, but does not end `wait_while_quiet`."""
+        ...
+
     def note_activity(self) -> None:
         """Keeps the server's background work at its full pace for a while. Thread-safe."""
         ...
@@ -155,8 +174,14 @@ async def next_poll(tasks: Tasks, interval_s: float, slack_s: float = math.inf) 
 
     Use this in a loop that polls for the effects of requests, commits or other noted activity.
     """
-    await tasks.sleep(interval_s)
+    await tasks.sleep(tasks.aligned_pause_s(interval_s))
     await tasks.wait_while_idle(slack_s)
+
+
+async def next_change_poll(tasks: Tasks, interval_s: float, slack_s: float = math.inf) -> None:
+    """Like `next_poll`, for a loop that gets no work from successful reads."""
+    await tasks.sleep(tasks.aligned_pause_s(interval_s))
+    await tasks.wait_while_quiet(slack_s)
 
 
 async def wait_while_dormant(tasks: Tasks) -> None:

@@ -9,6 +9,9 @@ active, every background loop polls at its own interval. While it is idle, the l
 next activity. A slow poll, which all processes share, limits the delay if no event announces a
 change.
 
+A successful read creates no work for a job. A server without any other activity is *quiet*. Its
+jobs then wait as if it were idle, while the loops that reads depend on keep polling.
+
 A single server and a machine with parity are also *dormant* while they are idle. They then leave
 their disks alone. All nodes of a machine share one `Activity`, so they sleep and wake together.
 
@@ -35,17 +38,19 @@ IDLE_AFTER_S: Final = 30.0
 
 SERVER_POLL_S: Final = 300.0
 CLUSTER_POLL_S: Final = 20.0
+QUIET_POLL_S: Final = 10.0
 
 _LAST: Final = 0
 _WOKEN: Final = 1
-_SIZE_BYTES: Final = 16
+_LAST_CHANGE: Final = 2
+_SIZE_BYTES: Final = 24
 
 
 class IdleTimer:
     """Decides whether a server is idle. Thread-safe. The simulators use this class too.
 
     Args:
-        on_wakeup: Called when activity ends an idle period.
+        on_wakeup: Called when activity ends an idle or quiet period.
     """
 
     def __init__(self, now_s: Callable[[], float], on_wakeup: Callable[[], None]) -> None:
@@ -57,11 +62,22 @@ class IdleTimer:
 
     def start(self, idle_after_s: float, *, may_be_dormant: bool) -> None:
         """Lets the server become idle. Before this call, the server is always active."""
-        self._times_s[_LAST], self._times_s[_WOKEN] = self._now_s(), -math.inf
+        self._times_s[_LAST] = self._times_s[_LAST_CHANGE] = self._now_s()
+        self._times_s[_WOKEN] = -math.inf
         self._idle_after_s, self._may_be_dormant = idle_after_s, may_be_dormant
 
     def note(self) -> None:
-        """Records activity, and wakes all processes if the server was idle."""
+        """Records activity, and wakes all processes if the server was idle or quiet."""
+        times_s = self._times_s
+        previous_s, now_s = times_s[_LAST_CHANGE], self._now_s()
+        if now_s - times_s[_LAST] >= self._idle_after_s:
+            times_s[_WOKEN] = now_s
+        times_s[_LAST] = times_s[_LAST_CHANGE] = now_s
+        if self._now_s() - previous_s >= self._idle_after_s:  # See `note_read` for this order.
+            self._on_wakeup()
+
+    def note_read(self) -> None:
+        """Records activity that creates no work, and wakes all processes if the server was idle."""
         times_s = self._times_s
         previous_s, now_s = times_s[_LAST], self._now_s()
         if now_s - previous_s >= self._idle_after_s:
@@ -74,6 +90,17 @@ class IdleTimer:
     def is_idle(self) -> bool:
         """Returns whether the background loops are waiting for activity."""
         return self._now_s() - self._times_s[_LAST] >= self._idle_after_s
+
+    def is_quiet(self) -> bool:
+        """Returns whether reads have been the only recent activity. An idle server is quiet too."""
+        return self._now_s() - self._times_s[_LAST_CHANGE] >= self._idle_after_s
+
+    def aligned_pause_s(self, interval_s: float) -> float:
+        """See `Tasks.aligned_pause_s`."""
+        if not (interval_s and self.is_quiet()):
+            return interval_s
+        pause_s_min = interval_s / 4
+        return pause_s_min + -(self._now_s() + pause_s_min) % interval_s
 
     def is_dormant(self) -> bool:
         """See `Tasks.is_dormant`."""
@@ -140,11 +167,22 @@ class Activity(IdleTimer):
         """See `Tasks.wait_while_idle`."""
         if not self.is_idle():
             return
+        if self._timer is None:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(self._until_poll_s(), self._release_waiters)
+        await self._wait(timeout_s)
+
+    async def wait_while_quiet(self, timeout_s: float = math.inf) -> None:
+        """See `Tasks.wait_while_quiet`."""
+        if self.is_idle():
+            await self.wait_while_idle(timeout_s)
+        elif self.is_quiet():
+            await self._wait(min(timeout_s, QUIET_POLL_S - time.monotonic() % QUIET_POLL_S))
+
+    async def _wait(self, timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
         waiter = loop.create_future()
         self._waiters[waiter] = None
-        if self._timer is None:
-            self._timer = loop.call_later(self._until_poll_s(), self._release_waiters)
         timeout = loop.call_later(timeout_s, _release, waiter) if timeout_s < math.inf else None
         try:
             await waiter

@@ -121,6 +121,20 @@ class AsyncioTasks:
             await asyncio.sleep(pause_s)
         await ACTIVITY.wait_while_idle(timeout_s)
 
+    async def wait_while_quiet(self, timeout_s: float = math.inf) -> None:
+        """See `Tasks.wait_while_quiet`."""
+        if timeout_s == math.inf and (pause_s := _poll_pause_s()):
+            await asyncio.sleep(pause_s)
+        await ACTIVITY.wait_while_quiet(timeout_s)
+
+    def aligned_pause_s(self, interval_s: float) -> float:
+        """See `Tasks.aligned_pause_s`."""
+        return ACTIVITY.aligned_pause_s(interval_s)
+
+    def note_read(self) -> None:
+        """See `Tasks.note_read`."""
+        ACTIVITY.note_read()
+
     def note_activity(self) -> None:
         """See `Tasks.note_activity`."""
         ACTIVITY.note()

@@ -96,7 +96,7 @@ async def publish_watermark_periodically(
     while True:
         await next_poll(context.tasks, PUBLISH_INTERVAL_S)
         if context.readers.has_open_reads:
-            context.tasks.note_activity()
+            context.tasks.note_read()
         if context.tasks.is_dormant():
             await wait_while_dormant(context.tasks)
             stalls = StallDetector(context)  # The dormant period must not count as a stall.

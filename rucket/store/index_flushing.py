@@ -13,7 +13,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.model.errors import StorageFullError
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -71,7 +71,7 @@ async def run_index_flusher(
     """
     durable, waited_s, has_free_space = 0, INTERVAL_S, True
     while True:
-        await next_poll(tasks, CHECK_INTERVAL_S)
+        await next_change_poll(tasks, CHECK_INTERVAL_S)
         waited_s += CHECK_INTERVAL_S
         applied = store.applied_sequence_number
         is_due = store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and applied != durable)

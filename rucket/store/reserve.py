@@ -21,7 +21,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import DeviceError, OperatingError, StorageFullError
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
@@ -174,4 +174,4 @@ async def watch_reserve(
         report(not reserve.has_free_space)
         if not reserve.has_free_space:
             tasks.note_activity()  # Writes must resume as soon as space is freed.
-        await next_poll(tasks, CHECK_INTERVAL_S)
+        await next_change_poll(tasks, CHECK_INTERVAL_S)

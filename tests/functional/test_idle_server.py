@@ -12,6 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.run_files import jobs_file
+from rucket.disk.os_disk import OsDisk
+from rucket.ports.jobs import JobName
 from rucket.runtime.system import SystemClock
 from tests.support.clients import client_of
 from tests.support.cluster import QUICK_REBALANCING, Cluster, blob_files_of
@@ -118,6 +122,36 @@ def test_an_idle_server_sleeps_until_a_request_wakes_all_of_its_processes(tmp_pa
 
         # The requests keep the server active, because its idle time is so short here.
         wait_until(lambda: s3.list_buckets() and not blob.exists(), "the blob is removed")
+
+
+def test_jobs_sleep_while_reads_arrive_and_a_write_wakes_them(tmp_path: Path) -> None:
+    server = _server(tmp_path, slow_poll_s=1e9)
+    server.timers |= {"rucket.runtime.activity.QUIET_POLL_S": 1e9}
+
+    def last_step_ms() -> int:
+        jobs = jobs_file(DataDirectory(str(server.data_dir), OsDisk())).read()
+        return max(job.last_success_ms or 0 for job in jobs if job.name == JobName.ACCESS_LOGS)
+
+    def is_asleep() -> bool:
+        before_ms = last_step_ms()
+        for _ in range(15):  # The job polls every second while it is awake.
+            s3.get_object(Bucket="photos", Key="small")["Body"].read()
+            s3.get_object(Bucket="photos", Key="large")["Body"].read()
+            s3.list_objects_v2(Bucket="photos")
+            time.sleep(0.2)
+        return last_step_ms() == before_ms
+
+    with server:
+        s3 = client_of(server)
+        s3.create_bucket(Bucket="photos")
+        s3.put_object(Bucket="photos", Key="small", Body=b"x")
+        s3.put_object(Bucket="photos", Key="large", Body=bytes(100_000))
+        wait_until(is_asleep, "the job sleeps although reads arrive", retry_on=ValueError)
+
+        asleep_ms = last_step_ms()
+        s3.put_object(Bucket="photos", Key="new", Body=b"x")
+
+        wait_until(lambda: s3.list_buckets() and last_step_ms() > asleep_ms, "the job runs again")
 
 
 def _is_idle(directory: Path) -> bool:

@@ -119,8 +119,13 @@ class _Exchange:
             self._later(lambda: self._answered.set_exception(error))
 
     def _note_activity(self) -> None:
-        if not self._request.peer_name:  # As in a real gateway, only clients count.
-            self._gateway.process.activity.note()
+        if self._request.peer_name:  # As in a real gateway, only clients count.
+            return
+        activity = self._gateway.process.activity
+        if self._request.method in {"GET", "HEAD"}:
+            activity.note_read()
+        else:
+            activity.note()
 
     def _scope(self) -> dict[str, Any]:
         request = self._request

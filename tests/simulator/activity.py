@@ -29,8 +29,15 @@ class SimulatedActivity(IdleTimer):
 
     async def wait_while_idle(self, timeout_s: float) -> None:
         """See `Tasks.wait_while_idle`."""
-        if not self.is_idle():
-            return
+        if self.is_idle():
+            await self._wait(timeout_s)
+
+    async def wait_while_quiet(self, timeout_s: float) -> None:
+        """See `Tasks.wait_while_quiet`."""
+        if self.is_quiet():
+            await self._wait(timeout_s)
+
+    async def _wait(self, timeout_s: float) -> None:
         scheduler = self._scheduler
         waiter = scheduler.promise("activity")
         wait_s = min(timeout_s, SLOW_POLL_S - scheduler.now_s % SLOW_POLL_S)

@@ -142,6 +142,18 @@ class SimulatedTasks:
         """See `Tasks.wait_while_idle`."""
         await self._process.activity.wait_while_idle(timeout_s)
 
+    async def wait_while_quiet(self, timeout_s: float = math.inf) -> None:
+        """See `Tasks.wait_while_quiet`."""
+        await self._process.activity.wait_while_quiet(timeout_s)
+
+    def aligned_pause_s(self, interval_s: float) -> float:
+        """See `Tasks.aligned_pause_s`."""
+        return self._process.activity.aligned_pause_s(interval_s)
+
+    def note_read(self) -> None:
+        """See `Tasks.note_read`."""
+        self._process.activity.note_read()
+
     def note_activity(self) -> None:
         """See `Tasks.note_activity`."""
         self._process.activity.note()

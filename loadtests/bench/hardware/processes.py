@@ -1,5 +1,8 @@
 """Measures the CPU time and memory of server processes."""
 
+from contextlib import suppress
+from pathlib import Path
+
 import psutil
 
 from loadtests.bench.clients.endpoints import EndpointError
@@ -23,6 +26,17 @@ class ProcessTree:
             except psutil.NoSuchProcess:
                 continue
             total += times.user + times.system + times.children_user + times.children_system
+        return total
+
+    def wakeup_count(self) -> int:
+        """Return how often the living threads have gone to sleep."""
+        total = 0
+        for process in self._processes():
+            for status in Path(f"/proc/{process.pid}/task").glob("*/status"):
+                with suppress(OSError):
+                    total += int(
+                        status.read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0]
+                    )
         return total
 
     def pss_bytes(self) -> int:

@@ -21,7 +21,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION, SLOTS_VERSION
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.service.admin.undelivered_events import why_events_need
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
@@ -129,7 +129,7 @@ async def follow_nodes(
             update(read_cluster(index, cluster, voters()))
         except OperatingError as error:
             _logger.warning("cannot read the cluster's node list: %s", error)
-        await next_poll(tasks, POLL_INTERVAL_S)
+        await next_change_poll(tasks, POLL_INTERVAL_S)
 
 
 async def publish_node_settings(
@@ -219,7 +219,7 @@ async def publish_node_settings(
                 "cannot announce this node's address and settings to the cluster at the moment: %s",
                 error,
             )
-        await next_poll(context.tasks, POLL_INTERVAL_S)
+        await next_change_poll(context.tasks, POLL_INTERVAL_S)
 
 
 def wants_disks(setting: FragmentsPer, placement: AgreedPlacement, *, is_new: bool) -> bool:

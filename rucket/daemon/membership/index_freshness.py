@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,4 +52,4 @@ class IndexFreshness:
                 self._confirmed_s = requested_s
             except (OperatingError, TimeoutError):
                 tasks.note_activity()  # the last successful check will soon expire
-            await next_poll(tasks, POLL_INTERVAL_S, slack_s=AGE_S_MAX / 2)
+            await next_change_poll(tasks, POLL_INTERVAL_S, slack_s=AGE_S_MAX / 2)

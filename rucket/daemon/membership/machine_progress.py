@@ -13,7 +13,7 @@ from rucket.cluster.log.voters import target_voter_count
 from rucket.model.errors import OperatingError
 from rucket.ports.cluster import VOTING_ROLES
 from rucket.ports.machine import NodeProgress
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -53,7 +53,7 @@ async def report_progress(context: ServiceContext, machine: Machine, work: Local
                 drained = await tasks.run_blocking(work.find_drained)
                 states = work.has_copied(), has_encoded, not all(drained), any(drained)
                 machine.report(NodeProgress(asked_s, is_complete, *states))
-        await next_poll(tasks, POLL_INTERVAL_S)
+        await next_change_poll(tasks, POLL_INTERVAL_S)
 
 
 async def _confirmed_view(cluster: Cluster) -> ClusterView:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.observe.metrics.cluster_metrics import QuorumMetrics
 from rucket.observe.metrics.database_metrics import DatabaseHealthMetrics
 from rucket.observe.metrics.upgrade_metrics import UpgradeMetrics
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll, next_poll
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ async def measure_quorum(tasks: Tasks, view: Callable[[], ClusterView]) -> NoRet
     metrics = QuorumMetrics()
     while True:
         metrics.update(view())
-        await next_poll(tasks, _QUORUM_INTERVAL_S)
+        await next_change_poll(tasks, _QUORUM_INTERVAL_S)  # An outage counts as activity.
 
 
 async def measure_database(tasks: Tasks, view: Callable[[], ClusterView]) -> NoReturn:

@@ -28,6 +28,12 @@ if TYPE_CHECKING:
 QUIET_OPERATIONS = frozenset({"Health"})
 """Operations that are neither logged nor traced, because load balancers send them constantly."""
 
+_READ_OPERATIONS = frozenset(
+    {"GetObject", "HeadObject", "HeadBucket", "ListBuckets", "ListObjects", "ListObjectsV2"}
+)
+"""Operations that leave work for a job only through a commit or a bucket's access log."""
+
+_SERVER_ERROR = 500
 _BATCH_SIZE = 64
 
 _logger = logging.getLogger(__name__)
@@ -56,7 +62,9 @@ class RequestRecorder(RequestObserver):
     @override
     def finished(self, report: RequestReport) -> None:
         self._reports.append(report)
-        if report.operation not in QUIET_OPERATIONS:
+        if report.operation in _READ_OPERATIONS and report.status < _SERVER_ERROR:
+            ACTIVITY.note_read()
+        elif report.operation not in QUIET_OPERATIONS:
             ACTIVITY.note()
         if self._next_request is not None:
             self._next_request.set_result(None)

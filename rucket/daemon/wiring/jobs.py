@@ -42,7 +42,7 @@ from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.metrics.job_metrics import AccessLogMetrics, GarbageMetrics
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.regions.restore_notes import records_changes
 from rucket.store.access_log_spool import AccessLogSpool
@@ -378,7 +378,7 @@ async def _watch_backlog(ports: JobPorts, backlog: BacklogWatch) -> NoReturn:
             await backlog.check(reads_log=ports.is_scanner())
         except OperatingError as error:
             error_reporter.report(error)
-        await next_poll(ports.context.tasks, REPORT_TIMEOUT_S)
+        await next_change_poll(ports.context.tasks, REPORT_TIMEOUT_S)
 
 
 def _build_log_delivery(context: ServiceContext, resources: JobResources) -> AccessLogDelivery:

@@ -54,6 +54,6 @@ async def serve_nodes(
     server = UpgradableServer(
         application, malformed_request_response, limits, SystemClock(), memory
     )
-    server.is_idle = ACTIVITY.is_idle  # The connections of other nodes stay open.
+    server.is_idle = ACTIVITY.is_quiet  # The connections of other nodes stay open.
     await server.listen(address.host, address.port, tls)
     return server

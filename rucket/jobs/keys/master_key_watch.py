@@ -15,7 +15,7 @@ from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CommitUnknownError, MajorityLostError, OperatingError
 from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
@@ -90,7 +90,7 @@ class MasterKeyWatch:
                 _logger.debug("cannot compare master keys with the cluster yet: %s", error)
             except OperatingError as error:
                 error_reporter.report(error)
-            await next_poll(self._context.tasks, POLL_INTERVAL_S)
+            await next_change_poll(self._context.tasks, POLL_INTERVAL_S)
 
     async def check(self) -> None:
         """Declares the node's keys if necessary, and reports what has changed.

@@ -12,7 +12,7 @@ from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table, scan_table
-from rucket.ports.tasks import next_poll
+from rucket.ports.tasks import next_change_poll
 from rucket.state.rows import garbage_since_hlc
 
 if TYPE_CHECKING:
@@ -59,4 +59,4 @@ async def watch_garbage(
         except OperatingError as error:
             metrics.unknown()
             error_reporter.report(error)
-        await next_poll(context.tasks, INTERVAL_S)
+        await next_change_poll(context.tasks, INTERVAL_S)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.model.algorithms.health import HEARTBEAT_S
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError
 from rucket.model.handled_errors import release_frames
@@ -142,6 +143,8 @@ class LinkService:
             self._reported_space = await self.tasks.run_blocking(measure) + 1
         except OperatingError:
             self._reported_space = 0
+        else:  # Without writes, the heartbeats of all peers can share a measurement.
+            await self.tasks.wait_while_quiet(HEARTBEAT_S)
         finally:
             self._is_measuring = False
 

@@ -42,7 +42,7 @@ class SharedBarriers:
             self._tasks.spawn_essential(self._send_barriers(), "shared barrier")
 
     async def _send_barriers(self) -> None:
-        self._tasks.note_activity()  # An idle server does not check the timeouts of barriers.
+        self._tasks.note_read()  # An idle server does not check the timeouts of barriers.
         while self._unsent:
             waiters, failure = self._take_unsent(), None
             try:

@@ -55,6 +55,9 @@ class _Tasks:
     async def wait_while_idle(self, _timeout_s):
         pass
 
+    def aligned_pause_s(self, interval_s):
+        return interval_s
+
     def note_activity(self):
         pass
 

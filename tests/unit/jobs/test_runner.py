@@ -455,10 +455,10 @@ def test_only_a_job_without_work_waits_for_activity(world, result, calls):
             raise result
         return result
 
-    async def wait_while_idle(timeout_s):
+    async def wait_while_quiet(timeout_s):
         seen.add(f"wait {timeout_s}")
 
-    world.tasks.wait_while_idle = wait_while_idle
+    world.tasks.wait_while_quiet = wait_while_quiet
     world.tasks.note_activity = lambda: seen.add("note")
     job = Job(name=JobName.GARBAGE, step=step, retry_s=10.0)
 

@@ -169,7 +169,7 @@ async def test_a_liveness_check_waits_for_no_barrier(node):
 
 async def test_a_waiting_read_wakes_an_idle_server(node, monkeypatch):
     notes = []
-    monkeypatch.setattr(node.gateway.context.tasks, "note_activity", lambda: notes.append(1))
+    monkeypatch.setattr(node.gateway.context.tasks, "note_read", lambda: notes.append(1))
 
     await node.send(1)
 

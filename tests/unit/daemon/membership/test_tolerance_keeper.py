@@ -57,7 +57,7 @@ class Cluster:
                 raise asyncio.CancelledError
 
         with pytest.MonkeyPatch.context() as patch, pytest.raises(asyncio.CancelledError):
-            patch.setattr(cluster_nodes, "next_poll", next_poll)
+            patch.setattr(cluster_nodes, "next_change_poll", next_poll)
             patch.setattr("rucket.daemon.membership.disk_reporter._WAIT_S_MAX", 600)
             await cluster_nodes.publish_node_settings(
                 self.context,

@@ -5,9 +5,12 @@ from __future__ import annotations
 from random import Random
 from typing import NamedTuple
 
-import httptools
-
-from rucket.net.http.chunk_framing import CHUNKED_HEAD, METADATA_BYTES_MAX, MalformedBodyError
+from rucket.net.http.chunk_framing import (
+    METADATA_BYTES_MAX,
+    MalformedBodyError,
+    _new_parser,
+    _validate,
+)
 from rucket.net.http.request_body import ChunkedBody
 from tests.fuzz.decoder import Decoder
 
@@ -34,12 +37,11 @@ class _Collector:
 def decode_with_llhttp(wire: bytes) -> Outcome | None:
     """Returns None for invalid framing. Feeding single bytes shows where the body ends."""
     collector = _Collector()
-    parser = httptools.HttpRequestParser(collector)
-    parser.feed_data(CHUNKED_HEAD)
+    parser = _new_parser(collector)  # This is llhttp alone, after the headers of a request.
     for position in range(len(wire)):
         try:
-            parser.feed_data(wire[position : position + 1])
-        except httptools.HttpParserError:
+            _validate(parser, wire[position : position + 1])
+        except MalformedBodyError:
             return None
         if collector.has_ended:
             return Outcome(collector.data, wire[position + 1 :])

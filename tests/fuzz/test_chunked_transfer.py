@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from random import Random
 
 from tests.fuzz.chunked_transfer import check_chunked_transfer, decode_with_llhttp, generate
-from tests.fuzz.test_decoders import EXAMPLES
+
+EXAMPLES = int(os.environ.get("RUCKET_FUZZ_EXAMPLES", "100"))
 
 
 def test_generated_bodies_are_decoded_like_llhttp() -> None:

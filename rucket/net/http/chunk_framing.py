@@ -16,7 +16,7 @@ import httptools
 METADATA_BYTES_MAX: Final = 16 * 1024
 """The limit for a size line with its extensions, and for the last chunk with all trailers."""
 
-CHUNKED_HEAD: Final = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
+_CHUNKED_HEAD: Final = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
 
 _CRLF: Final = b"\r\n"
 _SIZE_LINE: Final = re.compile(rb"0{0,64}+([1-9a-fA-F][0-9a-fA-F]{0,14}+)(;[^\r\n]{0,1024}+)?\r\n")
@@ -43,9 +43,9 @@ class _Progress:
         self.is_complete = True
 
 
-def _new_parser(progress: _Progress | None) -> httptools.HttpRequestParser:
-    parser = httptools.HttpRequestParser(progress)
-    parser.feed_data(CHUNKED_HEAD)
+def _new_parser(callbacks: object) -> httptools.HttpRequestParser:
+    parser = httptools.HttpRequestParser(callbacks)
+    parser.feed_data(_CHUNKED_HEAD)
     return parser
 
 

@@ -32,7 +32,7 @@ class CompressionSettings(Section):
 
     Attributes:
         enabled: compress new objects with zstd.
-        compress_encrypted: also compress encrypted objects. A compressed size can reveal content.
+        compress_encrypted: also compress SSE-S3 objects. A compressed size can reveal content.
         extensions: compress the keys that end in one of these strings, ignoring case. If this list
             and `content_types` are empty, all objects are compressed.
         content_types: also compress the objects whose content type matches one of these patterns,

@@ -142,7 +142,7 @@ class BucketDeclaration(Section):
         quota_bytes: maximum total size of all versions and unfinished uploads.
         quota_objects: maximum number of versions and unfinished uploads.
         compression: compression of new objects. Default: `storage.compression` decides.
-        compress_encrypted: also compress encrypted objects. Requires ``compression = "zstd"``.
+        compress_encrypted: also compress SSE-S3 objects. Requires ``compression = "zstd"``.
         rate_limits: rate limits of the bucket.
         notifications: notification rules.
     """

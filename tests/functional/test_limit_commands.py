@@ -42,7 +42,7 @@ def test_the_settings_survive_a_crash_a_rebuilt_index_and_a_restore(tmp_path):
             ("account-quota set root --size 2KiB", "root 1024 of 2048 (50%) 1 (no limit)"),
             ("account-quota show root", "1024 of 2048"),
             ("compression show bucket", "compression none (default)"),
-            ("compression set bucket zstd --encrypted", "zstd encrypted objects compressed"),
+            ("compression set bucket zstd --encrypted", "zstd SSE-S3 objects compressed"),
         ):
             assert output in _admin(server, line)
         for line, status, output in (

@@ -54,7 +54,9 @@ class Limits:
         """
         current = self.observe(settings)
         wanted = {key: _DEFAULTS.get(key) if it is None else it for key, it in settings.items()}
-        changes = {key: value for key, value in wanted.items() if value != current[key]}
+        changes: dict[str, Any] = {
+            key: value for key, value in wanted.items() if value != current[key]
+        }
         if _RATE_LIMITS in changes:
             rates = {rate: changes[_RATE_LIMITS].get(rate) for rate in RATES}
             self._admin.change_setting(f"{self._path}/rate-limits", rates)

@@ -246,7 +246,7 @@ class Bucket(Section):
     compression: Literal["zstd", "none"] | None = None
     """The compression of new objects. If you remove this field, the server's default applies."""
     compress_encrypted: Flag | None = None
-    """Also compress encrypted objects, whose size can then reveal content. Requires `zstd`."""
+    """Also compress SSE-S3 objects, whose size can then reveal content. Requires `zstd`."""
     home: Text | None = None
     """The name of the bucket's home region. Requires `replicate`. `up` refuses to undo a manual
     change of the home. If you remove this field, the home stays where it is."""

@@ -232,7 +232,7 @@ def set_compression(
         bool,
         typer.Option(
             "--encrypted",
-            help="Also compress encrypted objects. A compressed size can reveal content.",
+            help="Also compress SSE-S3 objects. A compressed size can reveal content.",
         ),
     ] = False,
     common: CommonOptions,
@@ -266,7 +266,7 @@ def _print_compression(view: dict[str, Any]) -> None:
         {
             "bucket": view["bucket"],
             "compression": f"{'zstd' if is_on else 'none'}{'' if algorithm else ' (default)'}",
-            "encrypted objects": "compressed" if is_on and chosen["compress_encrypted"] else "",
+            "SSE-S3 objects": "compressed" if is_on and chosen["compress_encrypted"] else "",
             **{
                 name.replace("_", " "): ", ".join(values)
                 for name, values in filters.items()

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from multiprocessing import get_context
 from pathlib import Path
 
-from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.clients.store import Store
 from loadtests.bench.overload.__main__ import OVERLOAD_FACTOR, percentile
 from loadtests.bench.overload.open_loop import KEY_COUNT, Load, Outcome, run
@@ -105,11 +105,12 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
     ):
         admin = rucket.admin()
         limited, second = (Store(_user(rucket, name)) for name in (LIMITED_USER, SECOND_USER))
-        small = _seeded(second, second.open(), SMALL_BYTES, options.seconds)
-        bucket = limited.open()
+        limited.open()
+        second.open()
+        small = _seeded(second, SMALL_BYTES, options.seconds)
         for case in CASES:
             light = replace(small, method=case.method, rate_per_s=SECOND_USER_PER_S)
-            flood = _seeded(limited, bucket, case.size_bytes, options.seconds)
+            flood = _seeded(limited, case.size_bytes, options.seconds)
             flood_per_s = OVERLOAD_FACTOR * case.allowed_per_s
             flood = replace(flood, method=case.method, rate_per_s=flood_per_s)
             if case.method not in usual:
@@ -129,10 +130,11 @@ def _user(rucket: Rucket, name: str) -> Endpoint:
     return replace(rucket.endpoint, access_key=name, secret_key=key.secret_access_key)
 
 
-def _seeded(store: Store, bucket: str, size_bytes: int, seconds: float) -> Load:
+def _seeded(store: Store, size_bytes: int, seconds: float) -> Load:
     """Store every object that a load reads, and return that load."""
-    load = Load(store.endpoint, bucket, size_bytes, seconds)
-    run(replace(load, seconds=1, rate_per_s=KEY_COUNT))
+    load = Load(store.endpoint, store.bucket, size_bytes, seconds)
+    if run(replace(load, seconds=1, rate_per_s=KEY_COUNT)).error_count:
+        raise EndpointError(f"cannot store the objects in bucket {store.bucket}")
     return load
 
 

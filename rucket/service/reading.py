@@ -46,6 +46,9 @@ LAST_PIECE_SIZE_BYTES_MAX = (1024 + 64) * 1024
 A 1 MiB object therefore does not need a stream, even if encryption adds authentication tags.
 """
 
+_DECOMPRESSED_PIECE_SIZE_BYTES = 1024 * 1024
+"""Each piece of compressed data needs a thread hop, even if the data is cached."""
+
 Piece = Buffer
 
 
@@ -445,7 +448,8 @@ class _BlobCursor:
         remaining_bytes = span.size_bytes - self._position
         if remaining_bytes <= LAST_PIECE_SIZE_BYTES_MAX:
             return remaining_bytes
-        return PIECE_SIZE_BYTES - (span.offset + self._position) % PIECE_SIZE_BYTES
+        step = PIECE_SIZE_BYTES if span.compressed is None else _DECOMPRESSED_PIECE_SIZE_BYTES
+        return step - (span.offset + self._position) % step
 
     def _advance(self, size_bytes: int) -> None:
         self._position += size_bytes

@@ -81,6 +81,7 @@ nav:
           - guides/single-sign-on.md
           - guides/declarations.md
           - guides/encryption.md
+          - guides/compression.md
           - guides/bucket-replication.md
           - guides/notifications.md
           - guides/audit-log.md

@@ -30,7 +30,7 @@ PROBE_TIMEOUT_S = 10
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """An incompressible object body and its hash."""
+    """An object body and its hash."""
 
     data: bytes
     sha256: str

@@ -29,6 +29,7 @@ from tests.simulation.http_exchange import AnswerBrokenOffError
 from tests.simulation.job_operator import JobOperator
 from tests.simulation.nemesis import Nemesis
 from tests.simulation.s3_client import BUCKET, S3Client, UnavailableError
+from tests.simulation.seeds import compresses
 from tests.simulation.versions import (
     VERSIONED_BUCKET,
     UnansweredWrites,
@@ -179,6 +180,7 @@ class _Run:
             log_segment_size_bytes=plan.log_segment_size_bytes,
             packed_size_bytes_max=plan.packed_size_bytes_max,
             processes_may_fail=plan.disk_fails,
+            compresses=compresses(seed),
             data_sync=ALWAYS if plan.disk_fails else plan.data_sync,
             config={"storage": {"encryption": {"master_key": "01" * 32}}} if plan.encrypts else {},
         )

@@ -10,6 +10,11 @@ SEEDS_FOR_BUGS = range(40)
 """Some of them finds each planted bug."""
 
 
+def compresses(seed: int) -> bool:
+    """Returns whether a seed's servers compress. The seeds below 1000 predate compression."""
+    return seed >= 1000 and seed % 3 == 0
+
+
 def parse_seeds(text: str) -> range:
     """``a..b`` (without b), or one seed."""
     first, dots, end = text.partition("..")

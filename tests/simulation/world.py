@@ -249,6 +249,9 @@ class World:
                     "segment_size_bytes": settings.packed_segment_size_bytes,
                     "compaction_dead_ratio_min": _DEAD_RATIO_MIN,
                 },
+                "compression": dict.fromkeys(
+                    ("enabled", "compress_encrypted"), settings.compresses
+                ),
                 "scrub": {"enabled": False, "cycle_days": _SCRUB_CYCLE_DAYS},
                 "garbage": {"reader_lease_s": _LEASE_S_MAX},
             },
@@ -660,6 +663,7 @@ class World:
             started_at_ms=self.machine.clock.wall_ms(),
             inline_size_bytes_max=self.settings.inline_size_bytes_max,
             commit_timeout_s=self.settings.commit_timeout_s,
+            compression=self.config.storage.compression.default,
             replication_targets=self.config.replication.users_by_target(),
             notification_targets=tuple(each.target for each in self.config.notifications.targets),
         )

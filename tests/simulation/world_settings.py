@@ -44,6 +44,7 @@ class WorldSettings:
         gateways_wait_for_node: whether gateways start only when the node has recovered.
         processes_may_fail: whether disks fail, so that processes may end by themselves.
         encryption: what gateways do about it.
+        compresses: whether all new objects are compressed.
         data_sync: when gateways sync blobs.
         config: server settings in the shape of ``rucket.toml``. See `World.configure`.
     """
@@ -67,5 +68,6 @@ class WorldSettings:
     gateways_wait_for_node: bool = True
     processes_may_fail: bool = False
     encryption: ObjectEncryption = NO_ENCRYPTION
+    compresses: bool = False
     data_sync: SyncStrategy = ALWAYS
     config: Mapping[str, Any] = field(default_factory=dict)

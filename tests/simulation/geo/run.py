@@ -44,6 +44,7 @@ from tests.simulation.geo.ways import Ways
 from tests.simulation.geo.writers import KEPT, PLAIN, Writer, new_client
 from tests.simulation.job_operator import JobOperator
 from tests.simulation.nemesis import Nemesis
+from tests.simulation.seeds import compresses
 from tests.simulation.world_settings import WorldSettings
 from tests.simulator.errors import SimulationError
 from tests.simulator.process import Process, SimulatedTasks
@@ -191,6 +192,7 @@ class _Run:
             garbage_interval_s=1.0,
             inline_size_bytes_max=plan.inline_size_bytes_max,
             packed_size_bytes_max=plan.packed_size_bytes_max,
+            compresses=compresses(seed),
         )
         self._regions = [
             RegionWorld(

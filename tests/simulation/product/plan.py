@@ -6,6 +6,8 @@ import enum
 import random
 from dataclasses import dataclass
 
+from tests.simulation.seeds import compresses
+
 REGION_NAMES = ("ap", "eu", "us")
 PLAIN, VERSIONED, MIXED, REPLICA = "plain", "versioned", "mixed", "replica"
 """The buckets. Clients keep suspending and enabling versioning in the third one."""
@@ -118,6 +120,7 @@ class Plan:
     is_concentrated: bool = False
     slow_share: float = 0.0
     idles: bool = False
+    compresses: bool = False
 
     @classmethod
     def of(cls, seed: int, metadata: Metadata | None = None) -> Plan:
@@ -156,6 +159,7 @@ class Plan:
             packed_size_bytes_max=source.choice((0, 16 * 1024)),
             is_concentrated=source.random() < 0.5,
             slow_share=source.choice((0.0, 0.15)) if has_slow_objects else 0.0,
+            compresses=compresses(seed),
         )
 
 

@@ -76,6 +76,7 @@ def _world_settings(plan, keys):
         inline_size_bytes_max=300,
         packed_size_bytes_max=plan.packed_size_bytes_max,
         processes_may_fail=True,
+        compresses=plan.compresses,
         config=config,
     )
 

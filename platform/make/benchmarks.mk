@@ -116,6 +116,10 @@ bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with 
 bench-overload: .venv/installed ## Flood a server, and measure its throughput and a second user's latency: make bench-overload ARGS="--minio FILE --mc FILE"
 	@.venv/bin/python -m loadtests.bench.overload $(ARGS)
 
+.PHONY: bench-rate-limits
+bench-rate-limits: .venv/installed ## Send ten times a user's rate limits, and measure that user's rate and a second user's latency
+	@.venv/bin/python -m loadtests.bench.overload.rate_limits $(ARGS)
+
 .PHONY: bench-import
 bench-import: .venv/installed ## Measure the object import's speed and memory: make bench-import ARGS="--minio FILE --rclone FILE"
 	@.venv/bin/python -m loadtests.bench.imports $(ARGS)

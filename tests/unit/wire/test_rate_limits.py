@@ -19,6 +19,7 @@ from rucket.net.http.response_head import render_response_head
 from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.requests.bucket_placement import PlacementChange, set_bucket_placement
 from rucket.service.limits.request_meter import PACED_MAX
 from rucket.service.limits.token_buckets import SET_SIZE_BYTES, TokenBuckets
 from rucket.service.s3.buckets import existing_bucket, put_configuration
@@ -400,3 +401,30 @@ async def test_a_paced_upload_is_received_in_small_buffers():
         assert await statuses(Client(serve, ALICE), 1, "PUT", "/bucket/key", b"data") == [OK]
         body.feed(bytearray(MIB))
         assert len(body.take()) == SMALL_BUFFER_BYTES
+
+
+class HomeRegion:
+    """Serves Alice's requests and denies all others. It also stands in for its own response."""
+
+    def forward(self, request):
+        is_alice = ALICE.access_key_id in request.headers.get("authorization", "")
+        self.status, self.headers = (OK if is_alice else DENIED), [("content-length", "0")]
+        return self
+
+    def read(self):
+        return b""
+
+    def close(self):
+        """There is no connection."""
+
+
+async def test_a_forwarded_read_counts_once_if_the_other_region_allows_it():
+    async with Store(other_regions=("far",)) as store:
+        context = replace(store.context, peer_regions={"far": HomeRegion()})
+        placement = PlacementChange(reads="HomeRegion", home_region="far")
+        await set_bucket_placement(context, "bucket", placement)
+        await store.limit_bucket(read_requests_per_s=2)
+        gateway = make_app(context, store.records)
+        assert await statuses(Client(gateway, BOB), 3) == [DENIED] * 3
+        assert await statuses(Client(gateway, ALICE), 3) == [OK, OK, SLOW_DOWN]
+        assert store.records.reports[-2].response_bytes == 0, "the local object is not empty"

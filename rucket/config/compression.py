@@ -5,7 +5,7 @@ Source: MinIO, ``internal/config/compress`` and ``excludeForCompression``.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from pydantic import Field, StringConstraints
 
@@ -15,8 +15,6 @@ from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
-    from rucket.config.sources import Values
 
 _FILTER_COUNT_MAX: Final = 256
 
@@ -90,7 +88,9 @@ _MINIO_SWITCHES: Final = {
 }
 
 
-def minio_compression(first: Callable[..., tuple[str, str]]) -> Iterator[tuple[str, Values]]:
+def minio_compression(
+    first: Callable[..., tuple[str, str]],
+) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yields the sources of settings for MinIO's compression variables.
 
     Args:

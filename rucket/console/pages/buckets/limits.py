@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rucket.console.limit_forms import RATES
 from rucket.console.pages.buckets.frame import redirect_after_save, render_setting
-from rucket.console.pages.limit_forms import RATES
 from rucket.console.revisions import require_revision, revision_of
 
 if TYPE_CHECKING:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.console.api import ApiError
+from rucket.console.limit_forms import QUOTA, RATES
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import if_allowed
-from rucket.console.pages.limit_forms import QUOTA, RATES
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
     from starlette.responses import Response
 
     from rucket.console.page import Page
@@ -17,6 +19,15 @@ PATH: Final = "/operations/limits"
 
 _ROW_COUNT_MAX: Final = 500
 _PAGE_COUNT_MAX: Final = 100
+
+
+async def _if_allowed(request: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:
+    try:
+        return await request
+    except ApiError as error:
+        if error.code != "AccessDenied":
+            raise
+        return None
 
 
 async def _listing(page: Page, path: str, key: str) -> dict[str, Any]:
@@ -36,7 +47,7 @@ async def show_limits(page: Page) -> Response:
     return page.render(
         "operations/limits.html",
         rates=await _listing(page, "rate-limits", "rate_limits"),
-        quotas=await if_allowed(_listing(page, "account-quotas", "quotas")),
+        quotas=await _if_allowed(_listing(page, "account-quotas", "quotas")),
     )
 
 
@@ -65,7 +76,7 @@ async def show_tenant(page: Page) -> Response:
     """Shows the forms of an account or an IAM user."""
     name = page.query.get("name", "").strip()
     forms = {
-        key: await if_allowed((QUOTA if key == "quota" else RATES).load(page, path))
+        key: await _if_allowed((QUOTA if key == "quota" else RATES).load(page, path))
         for key, path in _forms(name).items()
     }
     return page.render("operations/tenant_limits.html", name=name, forms=forms)

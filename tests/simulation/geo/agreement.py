@@ -8,6 +8,7 @@ import hashlib
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+from zstandard import ZstdDecompressor
 
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
@@ -76,7 +77,10 @@ def _digest(blobs: Blobs, content: Content) -> str:
         except FileNotFoundError as error:
             raise RowsDisagreeError(f"a version lacks its bytes: {error}") from error
         try:
-            digest.update(reader.read(extent.offset, extent.size_bytes))
+            data = reader.read(extent.offset, extent.size_bytes)
+            if extent.compression is not None:  # Each region compresses on its own.
+                data = ZstdDecompressor().stream_reader(data, read_across_frames=True).read()
+            digest.update(data)
         finally:
             reader.close()
     return digest.hexdigest()

@@ -166,6 +166,8 @@ class Workload:
         bodies = self._deployment.bodies
         write_id = f"write-{len(bodies)}"
         bodies[write_id] = random.Random(write_id).randbytes(size_bytes)
+        if self._deployment.plan.compresses:
+            bodies[write_id] = bodies[write_id].hex().encode()[:size_bytes]
         return Request(region.contents, path, write_id), bodies[write_id]
 
     async def put(self, region, path, size_bytes=_SIZES_BYTES[-1]):

@@ -108,6 +108,10 @@ bench-regions: .venv/installed ## Measure replication lag, catch-up and failover
 bench-distance: .venv/installed ## Measure replication and backups over a link with delay and loss: make bench-distance ARGS="--minio FILE --mc FILE"
 	@.venv/bin/python -m loadtests.bench.regions.distance $(ARGS)
 
+.PHONY: bench-compression
+bench-compression: .venv/installed ## Compare the space and speed of compression with MinIO's: make bench-compression ARGS="--minio FILE"
+	@.venv/bin/python -m loadtests.bench.compression $(ARGS)
+
 .PHONY: bench-memory
 bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)

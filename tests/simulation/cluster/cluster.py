@@ -31,7 +31,6 @@ from tests.simulation.final_checks import check_rows
 from tests.simulation.log_agreement import LogAgreement
 from tests.simulation.outside import Outside
 from tests.simulation.s3_client import S3Client, UnavailableError
-from tests.simulation.seeds import compresses
 from tests.simulation.workload import ALL_KEYS, Book, Client
 from tests.simulation.world import CREDENTIALS
 from tests.simulation.world_settings import WorldSettings
@@ -179,7 +178,6 @@ class Cluster:
         self.checker.is_undisturbed = lambda: not (self.has_faults or self.reached)
         self.witness = _Witness(self.checker)
         self.outside = Outside(scheduler, f"{prefix}outside")
-        self._compresses = compresses(seed)
         self.settings = self._world_settings()
         self.founders = NAMES[: plan.node_count]
         self.nodes = {name: self._new_node(name) for name in self.founders}
@@ -196,7 +194,7 @@ class Cluster:
             inline_size_bytes_max=self.plan.inline_size_bytes_max,
             packed_size_bytes_max=self.plan.packed_size_bytes_max,
             processes_may_fail=True,
-            compresses=self._compresses,
+            compresses=self.plan.compresses,
         )
 
     def _new_node(self, name: str) -> Node:

@@ -90,6 +90,7 @@ class Plan:
     is_per_disk: bool = False
     converts: bool = False
     disk_faults: tuple[str, ...] = ()
+    compresses: bool = False
 
     def device_paths(self, name: str) -> list[str]:
         """The paths of a node's devices."""

@@ -102,7 +102,8 @@ def run_seed(
         ClusterFailedError: a check failed.
     """
     trace = Trace(listener)
-    plan = replace(SCENARIOS[scenario].plan if scenario else Plan.of(seed), **plan_changes)
+    plan = SCENARIOS[scenario].plan if scenario else Plan.of(seed)
+    plan = replace(plan, **{"compresses": not scenario and compresses(seed), **plan_changes})
     try:
         with cluster_limits(plan), bug():
             if scenario:

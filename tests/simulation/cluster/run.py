@@ -13,6 +13,7 @@ from tests.simulation.cluster.scenarios import SCENARIOS, DirectedRun
 from tests.simulation.cluster.seeded import SeededRun
 from tests.simulation.consensus import cluster as consensus_cluster
 from tests.simulation.consensus.cluster import replaced
+from tests.simulation.seeds import compresses
 from tests.simulator.errors import SimulationError
 from tests.simulator.trace import Trace
 

@@ -22,6 +22,7 @@ from rucket.state.rows import (
     PART,
     bucket_prefix,
     deferred_rows_key,
+    delete_statistics,
     find_account_usage,
     find_statistics,
     key_of_upload_row,
@@ -46,7 +47,7 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
-    """Updates a bucket's counters after a possible change to its quota or its account's quota."""
+    """Updates a bucket's counters after its owner, quota or account quota may have changed."""
     statistics = find_statistics(transaction, bucket.bucket_id)
     if statistics is None:
         return
@@ -54,6 +55,8 @@ def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
     account_id = _quota_account_id(transaction, bucket)
     if account_id and configured is None:
         configured = BucketQuota()
+    if statistics.quota_account_id not in {"", account_id}:
+        delete_statistics(transaction, bucket.bucket_id)  # This updates the former account's usage.
     statistics = msgspec.structs.replace(statistics, quota_account_id=account_id)
     if configured is None:
         if old is not None:

@@ -150,6 +150,7 @@ def transfer_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> 
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name)
     transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(transferred.owner_id) + name, b"")
     transaction.put(Table.BUCKETS, name, BUCKET.encode(transferred))
+    sync_quota_counters(transferred, transaction)
     return Committed(hlc)
 
 

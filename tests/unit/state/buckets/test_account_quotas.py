@@ -4,6 +4,11 @@ import random
 
 import pytest
 
+from rucket.model.buckets.configurations import (
+    OwnershipControls,
+    OwnershipRule,
+    encode_configuration,
+)
 from rucket.model.buckets.quotas import BucketQuota
 from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.ports.index import Table
@@ -15,6 +20,7 @@ from rucket.state.commands import (
     ClearLeftovers,
     DeleteBucket,
     DeleteObject,
+    GiveBucket,
     MergeEntities,
     PutEntities,
 )
@@ -29,9 +35,9 @@ from tests.unit.state.joined_regions import Region
 ACTIONS = "versioning put put put delete purge start part part complete abort".split()
 
 
-def limit_account(log, max_bytes=None, max_objects=None):
+def limit_account(log, max_bytes=None, max_objects=None, owner_id=OWNER_ID):
     quota = BucketQuota(max_bytes, max_objects)
-    write = ACCOUNT_QUOTA.write(OWNER_ID, None if quota == BucketQuota() else quota)
+    write = ACCOUNT_QUOTA.write(owner_id, None if quota == BucketQuota() else quota)
     log.committed(PutEntities(log.new_id(), (write,)))
 
 
@@ -86,6 +92,29 @@ def test_the_quota_follows_the_creation_and_deletion_of_the_accounts_buckets():
     assert not is_refused(new.send(DeleteBucket, "sibling"))
     assert account_usage(bucket.log.index, OWNER_ID) == (0, 0)
     assert not is_refused(bucket.put("key", 10))
+
+
+@pytest.mark.parametrize("has_own_quota", [False, True])
+@pytest.mark.parametrize("limited", ["giver", "receiver", "giver receiver"])
+def test_a_transferred_bucket_counts_toward_its_new_owner(limited, has_own_quota):
+    bucket, receiver_id = Bucket(version=TENANT_LIMITS_VERSION), "f" * 64
+    log, given = bucket.log, sibling_of(bucket)
+    given.put("key", 5)
+    given.part("upload", given.start("upload").version_id, 1, 3)
+    if has_own_quota:
+        given.limit(1000)
+    for name, owner_id in (("giver", OWNER_ID), ("receiver", receiver_id)):
+        if name in limited:
+            limit_account(log, 10, owner_id=owner_id)
+
+    ownership = encode_configuration(OwnershipControls((OwnershipRule("BucketOwnerEnforced"),)))
+    log.committed(GiveBucket(log.new_id(), given.id, given.name, receiver_id, ownership))
+
+    assert account_usage(log.index, OWNER_ID) == (0, 0)
+    assert find_account_usage(log.index, receiver_id) == ((8, 2) if "receiver" in limited else None)
+    assert is_refused(given.put("more", 3)) == ("receiver" in limited)
+    assert not is_refused(bucket.put("key", 10))
+    assert bucket.problems() == []
 
 
 def test_existing_uploads_of_many_buckets_are_counted_in_steps(monkeypatch):

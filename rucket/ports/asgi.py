@@ -53,6 +53,9 @@ ENDED_BARRIER: Final = "rucket.ended_barrier"
 USE_SMALL_BUFFERS: Final = "rucket.use_small_buffers"
 """The optional scope key for a function that makes the rest of the body arrive in small pieces."""
 
+IS_RATE_LIMITED: Final = "rucket.is_rate_limited"
+"""The scope key that the application sets if a rate limit has refused the request."""
+
 IS_FORWARDED: Final = "rucket.is_forwarded"
 FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
 """The scope key for the bucket that the forwarding region resolved from the Host header. The value

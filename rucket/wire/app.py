@@ -18,6 +18,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
@@ -38,6 +39,7 @@ from rucket.ports.asgi import (
     ENDED_BARRIER,
     FALLBACK,
     FORWARDED_BUCKET,
+    IS_RATE_LIMITED,
     KEEP_HEAD_OPEN,
     ClientGoneError,
     Fallback,
@@ -338,7 +340,10 @@ class S3Application:
     ) -> None:
         exchange.turnaround_s = max(exchange.turnaround_s - meter.waited_s, 0.0)
         exchange.incoming.pace = None  # A body that is only drained uses no allowance.
+        if response.status != HTTPStatus.FORBIDDEN:
+            meter.not_denied()
         if meter.is_refused:
+            exchange.scope[IS_RATE_LIMITED] = True
             exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
         elif exchange.operation != LISTEN_OPERATION:
             await pace_response(exchange, meter, response)

@@ -207,7 +207,7 @@ class DecisionTrail:
         extracted: The keys that the request was allowed to store from an archive.
         changed: The keys that a restore or an import has changed, or has failed to change.
         streamed: The first keys whose events a listener has received.
-        on_allowed: Receives the name of each bucket in which the request is allowed an action.
+        on_allowed: Receives each access to a bucket that is allowed.
     """
 
     __slots__ = (
@@ -227,7 +227,7 @@ class DecisionTrail:
         self.changed: list[ChangedKey] = []
         self.streamed: list[str] = []
         self.streamed_count = 0
-        self.on_allowed: Callable[[str], None] | None = None
+        self.on_allowed: Callable[[Access, BucketInfo], None] | None = None
 
     def record_streamed(self, keys: Sequence[str]) -> None:
         """Records the keys of events that a listener receives."""
@@ -714,7 +714,7 @@ def record(access: Access, bucket: BucketInfo, decision: Decision) -> None:
         arn = BUCKET_ARN_PREFIX + resource
         access.trail.record(access.action, arn, decision, is_foreign=is_foreign)
         if decision.is_allowed and access.trail.on_allowed is not None:
-            access.trail.on_allowed(bucket.name)
+            access.trail.on_allowed(access, bucket)
 
 
 def authorize_account(access: Access, resource: str) -> None:

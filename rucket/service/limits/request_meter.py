@@ -30,7 +30,9 @@ from rucket.service.limits.rate_limiter import BURST_S
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
+    from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
@@ -41,6 +43,7 @@ BACKLOG_S_MAX: Final = 10.0
 PACED_MAX: Final = 64
 """A new transfer is refused while its limit is delaying this many transfers in the same process."""
 
+_READ_ACTIONS: Final = ("s3:Get", "s3:List")
 _RECHECK_S: Final = 1.0
 _PIECES_PER_S: Final = 16
 _LARGE_BUFFERS_FROM_BYTES_PER_S: Final = 64 * 1024 * 1024
@@ -78,6 +81,7 @@ class RequestMeter:
         self._requester = ANONYMOUS
         self._limits: tuple[Limit, ...] = ()
         self._is_user_charged = self._is_authorized = self._is_slotless = False
+        self._is_owners_read = False
         self._unpaced_bytes = 0
         self._delaying_keys: set[int] = set()
         self.is_refused = False
@@ -114,6 +118,21 @@ class RequestMeter:
         for limit in counted:
             if limit.scope != BUCKET:
                 limiter.take(limit, 1, now_s)
+
+    def access_allowed(self, access: Access, bucket: BucketInfo) -> None:
+        """Calls `authorized`, unless a write request has only been allowed to read.
+
+        Moves and bulk deletions read first, and anyone may read a public bucket.
+        """
+        if self._request_kind == READ_REQUESTS or not access.action.startswith(_READ_ACTIONS):
+            self.authorized(bucket.name)
+        elif bucket.name == self._bucket_name:
+            self._is_owners_read = access.requester.canonical_id == bucket.owner_id
+
+    def not_denied(self) -> None:
+        """Charges the owner's write request that only had to read, such as for a missing key."""
+        if self._is_owners_read:
+            self.authorized(self._bucket_name)
 
     def authorized(self, bucket_name: str | None) -> None:
         """Charges the request to its bucket, once it is allowed there. Any thread may call this."""

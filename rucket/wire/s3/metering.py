@@ -69,7 +69,7 @@ class Metering:
         meter.admit(ANONYMOUS if is_form else requester, source_bucket)
         if exchange.trail is None:
             exchange.trail = DecisionTrail()
-        exchange.trail.on_allowed = meter.authorized
+        exchange.trail.on_allowed = meter.access_allowed
         exchange.incoming.pace = meter.pace_upload
 
     def _release_slot(self, exchange: Exchange) -> None:

@@ -178,6 +178,36 @@ async def test_strangers_use_no_allowance():
         assert await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(1000)) == 0
 
 
+@pytest.mark.parametrize("operation", ["x-rucket-clone", "x-rucket-move"])
+async def test_a_denied_write_of_a_public_reader_uses_no_allowance(operation):
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket?policy", PUBLIC)
+        await store.limit_bucket(write_requests_per_s=1)
+        request = "POST", f"/bucket/new?{operation}", b"", {"x-amz-copy-source": "bucket/key"}
+        for stranger in (store.nobody, store.bob):
+            assert await statuses(stranger, 2, *request) == [DENIED] * 2
+        assert await statuses(store.alice, 2, *request) == [OK, SLOW_DOWN]
+
+
+async def test_an_owners_write_to_a_missing_key_counts_toward_the_bucket():
+    async with Store() as store:
+        await store.limit_bucket(write_requests_per_s=1)
+        assert await statuses(store.alice, 2, "DELETE", "/bucket/none?tagging") == [404, SLOW_DOWN]
+
+
+async def test_the_limit_of_an_iam_user_survives_a_rename():
+    async with Store() as store:
+        worker = await user_below(store)
+        await worker.may({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})
+        await store.limit(USER_RATE_LIMITS, worker._user, read_requests_per_s=2)
+        assert await statuses(worker.client, 1) == [OK]
+        alice = Caller(store.context, ALICE.access_key_id, "alice-secret", store.gateways[0])
+        await alice.call("iam", "UpdateUser", UserName="worker", NewUserName="renamed")
+        assert await statuses(worker.client, 2) == [OK, SLOW_DOWN]
+        assert await statuses(store.alice, 3) == [OK] * 3
+        assert store.reached == {("user", f"{worker.account_id}/renamed", "read_requests_per_s"): 1}
+
+
 @pytest.mark.parametrize("is_bucket_stricter", [False, True])
 async def test_a_request_that_one_limit_refuses_does_not_use_another(is_bucket_stricter):
     async with Store() as store:

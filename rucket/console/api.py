@@ -6,6 +6,7 @@ The call inherits the client address, scheme and TLS parameters of the browser's
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
 from collections.abc import Mapping
@@ -20,7 +21,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from rucket.console.in_process import Stream
-from rucket.ports.asgi import CIPHER_SUITE, TLS_VERSION
+from rucket.ports.asgi import CIPHER_SUITE, IS_RATE_LIMITED, TLS_VERSION
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.payload_hash import PayloadKind
 from rucket.wire.sigv4.signer import sign_headers
@@ -36,6 +37,12 @@ _T = TypeVar("_T")
 
 _VERSIONS: Final = {"iam": "2010-05-08", "sts": "2011-06-15"}
 _SESSION_ENDED: Final = frozenset({"ExpiredToken", "InvalidToken", "InvalidClientTokenId"})
+_RATE_LIMIT_DELAYS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.0, 1.0, 1.0, 1.0)
+"""The waits before a call that a rate limit has refused is repeated.
+
+One page or ZIP download makes many calls, and a browser cannot repeat a single one of them.
+"""
+
 _HOST: Final = "127.0.0.1"
 """The default Host header.
 
@@ -126,6 +133,7 @@ class Api:
         self._scope = scope
         self._credentials = credentials
         self._streams: set[Stream] = set()
+        self._is_closed = False
 
     async def s3(
         self,
@@ -195,6 +203,7 @@ class Api:
 
     async def close(self) -> None:
         """Ends the calls that are still in progress."""
+        self._is_closed = True
         for stream in list(self._streams):
             await stream.close()
 
@@ -261,13 +270,28 @@ class Api:
             TLS_VERSION: browser.get(TLS_VERSION, ""),
             CIPHER_SUITE: browser.get(CIPHER_SUITE, ""),
         }
-        stream = Stream(self._options.api, scope, body)
+        return await self._start(scope, body)
+
+    async def _start(self, scope: Scope, body: bytes | AsyncIterable[bytes]) -> Stream:
+        # A streamed body cannot be sent again. The browser repeats such an upload.
+        delays_s = iter(_RATE_LIMIT_DELAYS_S if isinstance(body, bytes) else ())
+        while True:
+            attempt = dict(scope)
+            stream = Stream(self._options.api, attempt, body)
+            self._track(stream)
+            await stream.wait_for_headers()
+            if stream.status < HTTPStatus.BAD_REQUEST:
+                return stream
+            error = _parse_error(await _read(stream))
+            if IS_RATE_LIMITED not in attempt or (delay_s := next(delays_s, None)) is None:
+                raise error
+            await asyncio.sleep(delay_s)
+            if self._is_closed:  # Nothing would close another stream.
+                raise error
+
+    def _track(self, stream: Stream) -> None:
         self._streams.add(stream)
         stream.task.add_done_callback(lambda _: self._streams.discard(stream))
-        await stream.wait_for_headers()
-        if stream.status >= HTTPStatus.BAD_REQUEST:
-            raise _parse_error(await _read(stream))
-        return stream
 
 
 async def _read(stream: Stream) -> ApiResponse:

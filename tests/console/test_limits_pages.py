@@ -1,6 +1,8 @@
 """The forms for rate limits, account quotas and compression."""
 
+import io
 import re
+import zipfile
 
 from tests.console.client import text_of
 from tests.console.html_forms import Form, address_of
@@ -23,6 +25,17 @@ def test_rate_limits_are_not_rounded_and_only_administrators_change_them(
     assert address_of(console.get("/operations/limits"), bucket) == path
     user = sign_in(*new_user(iam, allow("s3:*")))
     assert (user.get(path).status_code, user.post(path, data={}).status_code) == (403, 403)
+
+
+def test_a_zip_download_waits_for_a_request_limit(console, s3, bucket):
+    names = [f"file-{number:02}" for number in range(20)]
+    for name in names:
+        s3.put_object(Bucket=bucket, Key=name, Body=b"data")
+    Form(console, f"/buckets/{bucket}/settings/rate-limits").save(read_requests_per_s="10")
+
+    archive = console.get(f"/buckets/{bucket}/objects/zip").content
+
+    assert zipfile.ZipFile(io.BytesIO(archive)).namelist() == names
 
 
 def test_a_bucket_chooses_its_compression_and_returns_to_the_default(console, bucket):

@@ -5,10 +5,12 @@ measured from the time at which a request was due, so a slow client cannot hide 
 """
 
 import asyncio
+import random
 import re
 import resource
 import time
-from collections import Counter
+from collections import Counter, deque
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from http import HTTPStatus
@@ -32,6 +34,10 @@ class Load:
 
     Attributes:
         rate_per_s: The offered rate. If 0, `client_count` clients send requests back to back.
+        jitter_seed: If set, each request is due at a random time within its interval. Two loads
+            with fixed intervals would either always collide or never collide.
+        connection_count: If set, this many connections are opened in advance and used in rotation,
+            so that the requests reach all gateways.
     """
 
     endpoint: Endpoint
@@ -41,6 +47,14 @@ class Load:
     rate_per_s: float = 0.0
     client_count: int = 0
     method: str = "PUT"
+    jitter_seed: int | None = None
+    connection_count: int = 0
+
+    def due_times_s(self) -> Iterator[float]:
+        """Yield the time of each request at the offered rate, relative to the start."""
+        jitter = None if self.jitter_seed is None else random.Random(self.jitter_seed)
+        for number in range(round(self.rate_per_s * self.seconds)):
+            yield (number + (jitter.random() if jitter else 0)) / self.rate_per_s
 
 
 @dataclass(slots=True)
@@ -80,7 +94,8 @@ class _Client:
     def __init__(self, load: Load) -> None:
         self._load = load
         self._outcome = Outcome(elapsed_s=load.seconds)
-        self._idle: list[_Connection] = []
+        self._idle: deque[_Connection] = deque()
+        self._take_idle = self._idle.popleft if load.connection_count else self._idle.pop
         self._started_s = 0.0
         self._body = body_of(0, load.size_bytes)
         signer = Signer(load.endpoint, datetime.now(UTC))
@@ -99,12 +114,14 @@ class _Client:
 
     async def run(self) -> Outcome:
         load = self._load
+        for _ in range(load.connection_count):
+            self._idle.append(await self._connect())
         self._started_s = time.monotonic()
         async with asyncio.TaskGroup() as group:
             for number in range(load.client_count):
                 group.create_task(self._put_repeatedly(number))
-            for number in range(round(load.rate_per_s * load.seconds)):
-                due_s = self._started_s + number / load.rate_per_s
+            for number, offset_s in enumerate(load.due_times_s()):
+                due_s = self._started_s + offset_s
                 if due_s > time.monotonic():
                     await asyncio.sleep(due_s - time.monotonic())
                 group.create_task(self._put(number, min(due_s, time.monotonic())))
@@ -134,9 +151,11 @@ class _Client:
         else:
             outcome.failures[str(status)] += 1
 
+    async def _connect(self) -> _Connection:
+        return await asyncio.open_connection(*self._load.endpoint.address(0))
+
     async def _send(self, request_head: bytes) -> int:
-        address = self._load.endpoint.address(0)
-        reader, writer = self._idle.pop() if self._idle else await asyncio.open_connection(*address)
+        reader, writer = self._take_idle() if self._idle else await self._connect()
         is_reusable = False
         try:
             writer.write(request_head)

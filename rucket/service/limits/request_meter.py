@@ -82,7 +82,7 @@ class RequestMeter:
         self._limits: tuple[Limit, ...] = ()
         self._is_user_charged = self._is_authorized = self._is_slotless = False
         self._is_owners_read = False
-        self._unpaced_bytes = 0
+        self._unpaced_bytes = self._prepaid_bytes = 0
         self._delaying_keys: set[int] = set()
         self.is_refused = False
         self.waited_s = 0.0
@@ -154,14 +154,27 @@ class RequestMeter:
         is_paced = self._bytes_kind == WRITE_BYTES and self.piece_size_bytes is not None
         return context.singleton(with_limited_memory) if is_paced else context
 
-    async def pace_upload(self, size_bytes: int) -> None:
+    async def pace_upload(self, size_bytes: int, remaining_bytes: int = 0) -> None:
         """Waits until received data is within the limits.
 
         Data that precedes the authorization, such as the start of a form, is charged afterwards.
+
+        Each charge covers a whole piece if the body is that long. Uploads that alternated after
+        every buffer would all end together, and storing them in a burst would delay other users.
+
+        Args:
+            remaining_bytes: The amount of data that the client has announced but not yet sent.
         """
-        self._unpaced_bytes += size_bytes
-        if self._is_authorized:
-            size_bytes, self._unpaced_bytes = self._unpaced_bytes, 0
+        limits = self._limiter.limits_of(self._bucket_name, self._requester)
+        if limits != self._limits:
+            self._limits, self._prepaid_bytes = limits, 0
+        covered_bytes = min(size_bytes, self._prepaid_bytes)
+        self._prepaid_bytes -= covered_bytes
+        self._unpaced_bytes += size_bytes - covered_bytes
+        if self._is_authorized and self._unpaced_bytes:
+            rest_of_piece_bytes = (self.piece_size_bytes or 0) - self._unpaced_bytes
+            self._prepaid_bytes = max(min(remaining_bytes, rest_of_piece_bytes), 0)
+            size_bytes, self._unpaced_bytes = self._unpaced_bytes + self._prepaid_bytes, 0
             await self._pace(size_bytes, lambda: self._limits_for(WRITE_BYTES, self._bucket_name))
 
     async def pace_download(self, size_bytes: int) -> None:

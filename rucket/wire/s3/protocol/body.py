@@ -30,7 +30,7 @@ from rucket.model.errors import (
 )
 from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.service.upload_memory import MemoryCharge, UploadMemory
-from rucket.wire.http.headers import parse_content_length, parse_content_md5
+from rucket.wire.http.headers import parse_content_length, parse_content_md5, parse_number
 from rucket.wire.s3.protocol.checksums import (
     DEFAULT_ALGORITHM,
     DeclaredChecksum,
@@ -99,11 +99,12 @@ class IncomingBytes:
 
     Attributes:
         recording: if set, receives a copy of every byte that is read, including any framing.
-        pace: if set, delays each piece, given its size. The delay is not charged to the client.
+        pace: if set, delays each piece, given its size and the announced size of the rest. The
+            delay is not charged to the client.
     """
 
     recording: bytearray | None = None
-    pace: Callable[[int], Awaitable[None]] | None = None
+    pace: Callable[[int, int], Awaitable[None]] | None = None
 
     def __init__(
         self,
@@ -155,7 +156,11 @@ class IncomingBytes:
         self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
         if self.pace is not None:
-            await self.pace(size_bytes)
+            headers = self._headers
+            total_bytes = _declared_length_bytes(headers) or _declared_length_bytes(
+                headers, _DECODED_LENGTH
+            )
+            await self.pace(size_bytes, 0 if self.has_ended else total_bytes - self.received_bytes)
         return data
 
     async def peek_all(self) -> bytes:
@@ -425,10 +430,9 @@ class ChecksummedBody:
         return full_object_checksum(declared.algorithm, hasher.digest())
 
 
-def _declared_length_bytes(headers: Mapping[str, str]) -> int:
-    """Returns the Content-Length, or 0 if it is missing or invalid."""
-    text = headers.get("content-length", "")
-    return int(text) if text.isascii() and text.isdigit() else 0
+def _declared_length_bytes(headers: Mapping[str, str], name: str = "content-length") -> int:
+    """Returns the length in a header, or 0 if it is missing or invalid."""
+    return parse_number(headers.get(name, "")) or 0
 
 
 async def read_small_body(body: Body, size_bytes_max: int) -> bytes:

@@ -6,6 +6,7 @@ from random import Random
 from typing import NamedTuple
 
 from rucket.net.http.chunk_framing import (
+    LINES_PER_STEP_MAX,
     METADATA_BYTES_MAX,
     MalformedBodyError,
     _new_parser,
@@ -52,7 +53,7 @@ def decode_in_pieces(wire: bytes, random: Random, piece_bytes_max: int) -> Outco
     """Decodes like a connection, which mixes direct reads, pending input and early takes."""
     body, data, pending, position = ChunkedBody(), bytearray(), bytearray(), 0
     try:
-        while position < len(wire) and not body.has_ended:
+        while (pending or position < len(wire)) and not body.has_ended:
             piece = wire[position : position + random.randint(1, piece_bytes_max)]
             if pending or random.random() < 0.3:
                 pending += piece
@@ -104,7 +105,7 @@ _MISTAKES = (
 
 def generate(random: Random) -> bytes:
     """Returns a body and what follows it. About half of the results have mistakes."""
-    wire = b""
+    wire = b"1\r\na\r\n" * (LINES_PER_STEP_MAX - 2) if random.random() < 0.02 else b""
     for size_bytes in [*random.choices((1, 2, 5, 10, 16, 43), k=random.randrange(4)), 0]:
         wire += random.choice((b"%x", b"%x", b"%X", b"%04x")) % size_bytes
         wire += b"".join(random.choices(_EXTENSIONS, k=random.choice((0, 0, 1, 2)))) + b"\r\n"

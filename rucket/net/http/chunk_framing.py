@@ -16,6 +16,9 @@ import httptools
 METADATA_BYTES_MAX: Final = 16 * 1024
 """The limit for a size line with its extensions, and for the last chunk with all trailers."""
 
+LINES_PER_STEP_MAX: Final = 256
+"""A line costs a few microseconds, so a buffer of tiny chunks must be decoded in several steps."""
+
 _CHUNKED_HEAD: Final = b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"
 
 _CRLF: Final = b"\r\n"
@@ -91,13 +94,12 @@ class ChunkFraming:
     Attributes:
         data_bytes: how many bytes of the current chunk's data have not arrived yet.
         has_ended: whether the last chunk and the trailers have arrived.
-        line_count: how many size lines and trailers, or parts of them, have been read.
     """
 
-    __slots__ = ("_due", "_extensions", "_metadata", "data_bytes", "has_ended", "line_count")
+    __slots__ = ("_due", "_extensions", "_metadata", "data_bytes", "has_ended")
 
     def __init__(self) -> None:
-        self.data_bytes = self.line_count = 0
+        self.data_bytes = 0
         self.has_ended = False
         self._due = b""  # the missing part of the CRLF after a chunk's data
         self._metadata: _Metadata | None = None
@@ -107,13 +109,14 @@ class ChunkFraming:
         """Decodes `buffer[start:end]`, and moves its data so that the data begins at `start`.
 
         Returns:
-            The end of the data, and the end of the consumed input. Input is left over only after
-            the end of the body, and is not modified.
+            The end of the data, and the end of the consumed input. Input is left over after the
+            end of the body or after `LINES_PER_STEP_MAX` lines, and is not modified.
 
         Raises:
             MalformedBodyError: the framing is invalid. Do not use this object afterwards.
         """
         filled = position = start
+        line_count = 0
         while position < end and not self.has_ended:
             if self.data_bytes:
                 size_bytes = min(self.data_bytes, end - position)
@@ -130,12 +133,14 @@ class ChunkFraming:
                     raise MalformedBodyError("the data of a chunk is not followed by CRLF")
                 position += len(found)
                 self._due = self._due[len(found) :]
-            else:
+            elif line_count < LINES_PER_STEP_MAX:
+                line_count += 1
                 position = self._read_line(buffer, position, end)
+            else:
+                break
         return filled, position
 
     def _read_line(self, buffer: bytearray, position: int, end: int) -> int:
-        self.line_count += 1
         if self._metadata is None:
             if line := _SIZE_LINE.match(buffer, position, end):
                 if extensions := line[2]:

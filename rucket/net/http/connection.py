@@ -232,7 +232,7 @@ class Connection(asyncio.BufferedProtocol):
         """Handles `nbytes` new bytes in the buffer from `get_buffer`."""
         if self._body is not _NO_BODY and (body := self._body_to_fill()) is not None:
             self._pending += body.advance(nbytes)
-            if body.is_ready:
+            if body.is_ready or self._pending:
                 self._stop_reading_body()
                 self._wake()
             return
@@ -578,10 +578,13 @@ class Connection(asyncio.BufferedProtocol):
             while not body.is_ready:
                 if body.has_data and self._loop.time() - self._partial_since_s >= PARTIAL_BUFFER_S:
                     break
-                if self._is_disconnected or self._is_at_eof:
+                if self._pending:  # Other clients are served between the steps of tiny chunks.
+                    self._loop.call_soon(self._wake)
+                elif self._is_disconnected or self._is_at_eof:
                     return self._abort_body()
-                self._send_continue()
-                self._set_reading(enabled=True)
+                else:
+                    self._send_continue()
+                    self._set_reading(enabled=True)
                 await self._wait_for_input()
                 body.feed(self._pending)
         except MalformedBodyError:

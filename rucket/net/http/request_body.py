@@ -28,13 +28,6 @@ This avoids an extra buffer when chunk signatures make a body slightly larger th
 READ_AHEAD_BYTES_MAX: Final = 256 * 1024
 """How far a read may go beyond the current chunk, and therefore beyond the end of the body."""
 
-LINES_PER_READ_MAX: Final = 256
-SHORT_READ_AHEAD_BYTES: Final = 1024
-"""Replaces `READ_AHEAD_BYTES_MAX` once a read has contained more than `LINES_PER_READ_MAX` lines.
-
-Large reads of tiny chunks would keep the event loop from serving other clients.
-"""
-
 _UNKNOWN_BYTES: Final = 1 << 80
 
 
@@ -80,6 +73,9 @@ class IncomingBody(Protocol):
 
     def feed(self, data: bytearray) -> None:
         """Consumes the leading bytes of `data`, up to the end of the body.
+
+        If `data` has bytes left although the body is not ready, let the event loop run and call
+        this method again.
 
         Raises:
             MalformedBodyError: the body's framing is invalid.
@@ -172,7 +168,8 @@ class BufferedBody(IncomingBody):
         """Records that `size_bytes` bytes were read into `space`.
 
         Returns:
-            The bytes that follow the body, and therefore belong to the next request.
+            The bytes that were not consumed. They belong to the next request if the body has
+            ended. Otherwise, pass them to `feed` before any further input.
         """
         self._filled_bytes += size_bytes
         self._remaining_bytes -= size_bytes
@@ -273,12 +270,11 @@ class ChunkedBody(BufferedBody):
     the data that follows a size line in the same read is moved.
     """
 
-    __slots__ = ("_error", "_framing", "_read_ahead_bytes")
+    __slots__ = ("_error", "_framing")
 
     def __init__(self, budget: BufferBudget | None = None) -> None:
         super().__init__(_UNKNOWN_BYTES, budget)
         self._framing = ChunkFraming()
-        self._read_ahead_bytes = READ_AHEAD_BYTES_MAX
         self._error: str | None = None
 
     @property
@@ -292,24 +288,24 @@ class ChunkedBody(BufferedBody):
 
     @override
     def space(self) -> memoryview:
-        return super().space()[: self._framing.data_bytes + self._read_ahead_bytes]
+        return super().space()[: self._framing.data_bytes + READ_AHEAD_BYTES_MAX]
 
     @override
     def advance(self, size_bytes: int) -> bytes:
         """See `BufferedBody.advance`. The next call of `feed` reports invalid framing."""
-        start, line_count = self._filled_bytes, self._framing.line_count
+        start = self._filled_bytes
         end = start + size_bytes
         try:
-            data_end, body_end = self._framing.strip(self._buffer, start, end)
+            data_end, consumed_end = self._framing.strip(self._buffer, start, end)
         except MalformedBodyError as error:
             self._error = str(error)
             return b""
-        if self._framing.line_count - line_count > LINES_PER_READ_MAX:
-            self._read_ahead_bytes = SHORT_READ_AHEAD_BYTES
-        if not self._framing.has_ended:
-            return super().advance(data_end - start)
-        self._filled_bytes, self._remaining_bytes = data_end, 0
-        return bytes(self._buffer[body_end:end])
+        rest = bytes(self._buffer[consumed_end:end]) if consumed_end < end else b""
+        if self._framing.has_ended:
+            self._filled_bytes, self._remaining_bytes = data_end, 0
+        else:
+            super().advance(data_end - start)
+        return rest
 
     @override
     def feed(self, data: bytearray) -> None:
@@ -319,6 +315,9 @@ class ChunkedBody(BufferedBody):
             with self.space() as space:
                 size_bytes = min(len(space), len(data))
                 space[:size_bytes] = memoryview(data)[:size_bytes]
-            del data[: size_bytes - len(self.advance(size_bytes))]
+            rest = self.advance(size_bytes)
+            del data[: size_bytes - len(rest)]
+            if rest:
+                break
         if self._error is not None:
             raise MalformedBodyError(self._error)

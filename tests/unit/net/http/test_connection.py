@@ -108,6 +108,35 @@ class TestRequests:
 
         serve(scenario)
 
+    @pytest.mark.parametrize("first_bytes", [1, 300_000], ids=["with the headers", "later"])
+    def test_the_event_loop_keeps_running_while_tiny_chunks_are_decoded(
+        self, first_bytes: int
+    ) -> None:
+        chunk_count, iteration_counts = 10_000, []
+        head = b"POST /a HTTP/1.1\r\n" + HOST + b"transfer-encoding: chunked\r\n\r\n"
+        first = b"%x\r\n%s\r\n" % (first_bytes, b"a" * first_bytes)
+
+        async def count_iterations(scope: Scope, receive: Receive, send: Send) -> None:
+            echoing, count = asyncio.ensure_future(echo(scope, receive, send)), 0
+            while not echoing.done():
+                count += 1
+                await asyncio.sleep(0)
+            iteration_counts.append(count)
+
+        async def scenario(served: Served) -> None:
+            async with served.peer() as peer:
+                chunks = first + b"1\r\nb\r\n" * chunk_count + b"0\r\n\r\n"
+                peer.send(head + chunks + put(b"/b", b"next"))
+                peer.writer.write_eof()
+
+                body = b"a" * first_bytes + b"b" * chunk_count
+                assert (await peer.answer())[2] == b"POST /a? " + body
+                assert (await peer.answer())[2] == b"PUT /b? next"
+
+        serve(scenario, count_iterations)
+
+        assert iteration_counts[0] >= chunk_count // 512
+
     def test_a_chunked_http_1_0_request_ends_the_connection(self) -> None:
         head = b"POST /a HTTP/1.0\r\nconnection: keep-alive\r\ntransfer-encoding: chunked\r\n\r\n"
 

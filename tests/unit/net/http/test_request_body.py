@@ -8,12 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.net.http.chunk_framing import METADATA_BYTES_MAX
+from rucket.net.http.chunk_framing import LINES_PER_STEP_MAX, METADATA_BYTES_MAX
 from rucket.net.http.request_body import (
     BULK_BUFFER_BYTES,
     LARGE_BUFFER_BYTES,
-    LINES_PER_READ_MAX,
-    SHORT_READ_AHEAD_BYTES,
     SMALL_BUFFER_BYTES,
     BufferedBody,
     ChunkedBody,
@@ -143,17 +141,19 @@ class TestChunkedBody:
     )
     def test_extensions_and_trailers_are_bounded(self, start: bytes, filler: bytes) -> None:
         body = ChunkedBody()
-        body.feed(bytearray(start + filler * (METADATA_BYTES_MAX // len(filler) - 10)))
+        data = bytearray(start + filler * (METADATA_BYTES_MAX // len(filler) - 10))
+        while data:
+            body.feed(data)
 
         with pytest.raises(MalformedBodyError, match="too long"):
             body.feed(bytearray(filler * 20))
 
-    def test_tiny_chunks_are_read_in_small_portions(self) -> None:
-        body = ChunkedBody()
+    def test_tiny_chunks_are_decoded_in_steps(self) -> None:
+        body, data = ChunkedBody(), bytearray(b"1\r\na\r\n" * LINES_PER_STEP_MAX + b"1\r\nb\r\n")
 
-        body.feed(bytearray(b"1\r\na\r\n" * (LINES_PER_READ_MAX + 1)))
+        body.feed(data)
 
-        assert len(body.space()) == SHORT_READ_AHEAD_BYTES
+        assert (body.take(), data) == (b"a" * LINES_PER_STEP_MAX, b"1\r\nb\r\n")
 
 
 def _body_and_wire(

@@ -29,7 +29,7 @@ from rucket.state.quotas import account_usage
 from rucket.state.regions.entities import find_entity
 from rucket.state.rows import find_account_usage, put_account_usage
 from tests.unit.state.applied_log import OWNER_ID, dump, keys_of, replay
-from tests.unit.state.buckets.test_quota_rules import Bucket, Model, _replicate, is_refused
+from tests.unit.state.buckets.quota_model import Bucket, Model, is_refused, replicate
 from tests.unit.state.joined_regions import Region
 
 ACTIONS = "versioning put put put delete purge start part part complete abort".split()
@@ -138,9 +138,9 @@ def test_the_quota_reaches_other_regions_and_never_refuses_their_writes():
     us.put("theirs", 8)
     sibling_of(us).put("key", 1)
     eu.put("ours", 8)
-    _replicate(eu.log, us.log)
+    replicate(eu.log, us.log)
     limit_account(eu.log, 10)
-    _replicate(us.log, eu.log)
+    replicate(us.log, eu.log)
     quota = find_entity(eu.log.index, ACCOUNT_QUOTA.key(OWNER_ID))
     us.log.observe(MergeEntities(bytes(16), (quota,)))
     for bucket in (eu, us):

@@ -204,7 +204,9 @@ class S3Application:
         self._metering = Metering(self._limiter, self._queue)
         self._contended = ContendedAdmission(context, self._queue)
         self.early_refusals = (
-            UploadRefusals(context, self._contended, observer) if audit is None else None
+            UploadRefusals(context, self._contended, observer, self._metering.floods)
+            if audit is None
+            else None
         )
         self._records_origins = bool(
             context.settings.notification_targets or context.settings.record_requesters
@@ -342,7 +344,8 @@ class S3Application:
         exchange.incoming.pace = None  # A body that is only drained uses no allowance.
         if response.status != HTTPStatus.FORBIDDEN:
             meter.not_denied()
-        if meter.is_refused:
+        if meter.refused_by is not None:
+            self._metering.record_refusal(exchange, meter.refused_by)
             exchange.scope[IS_RATE_LIMITED] = True
             exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
         elif exchange.operation != LISTEN_OPERATION:

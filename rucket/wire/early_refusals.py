@@ -1,4 +1,4 @@
-"""Builds the SlowDown response for a raw request from a user whose queue is full."""
+"""Builds the SlowDown response for a raw request that would be shed or exceeds a rate limit."""
 
 from __future__ import annotations
 
@@ -15,10 +15,13 @@ from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:
     from rucket.service.context import GatewayContext
+    from rucket.service.limits.upload_floods import UploadFloods
     from rucket.wire.request_admission import ContendedAdmission
     from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 SHED_OPERATION: Final = "Shed"
+_LIMITED_OPERATION: Final = "RateLimited"
+"""Differs from `SHED_OPERATION`, which raises an alert about the node's capacity."""
 
 _UPLOAD: Final = re.compile(rb"PUT (/(?!_|minio/|v20180820/)[!-~]+) HTTP/1\.1\r\n")
 """Excludes the admin and S3 Control APIs, which have their own error formats."""
@@ -38,20 +41,24 @@ class UploadRefusals:
     """
 
     def __init__(
-        self, context: GatewayContext, admission: ContendedAdmission, observer: RequestObserver
+        self,
+        context: GatewayContext,
+        admission: ContendedAdmission,
+        observer: RequestObserver,
+        floods: UploadFloods | None = None,
     ) -> None:
         self._context = context
         self._admission = admission
         self._observer = observer
+        self._floods = floods
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
         self._request_ids = request_ids(context.random)
-        document = render(SlowDown(), "{resource}", "{request_id}", self._host_id)
-        self._document = document.decode()
+        self._document = self._template_of(SlowDown())
 
     @property
     def is_shedding(self) -> bool:
         """See `EarlyRefusals.is_shedding`."""
-        return self._admission.is_shedding
+        return self._admission.is_shedding or (self._floods is not None and self._floods.is_active)
 
     def response_to(self, data: bytes, remote: str) -> bytes | None:
         """See `EarlyRefusals.response_to`."""
@@ -67,18 +74,22 @@ class UploadRefusals:
             return None
         credential = data[start + len(_AUTHORIZATION) : data.find(b"/", start)].decode("latin-1")
         context = self._context
-        if not self._admission.is_refusing(credential, context.clock.monotonic_s()):
+        if self._admission.is_refusing(credential, context.clock.monotonic_s()):
+            operation, document = SHED_OPERATION, self._document
+        elif self._floods is not None and (error := self._floods.refusal(credential)):
+            operation, document = _LIMITED_OPERATION, self._template_of(error)
+        else:
             return None
         target, now_ms = upload[1].decode(), context.clock.wall_ms()
         request_id, resource = next(self._request_ids), escape(target.partition("?")[0])
-        body = self._document.format(resource=resource, request_id=request_id).encode()
+        body = document.format(resource=resource, request_id=request_id).encode()
         self._observer.finished(
             RequestReport(
                 finished_ms=now_ms,
                 request_id=request_id,
                 remote=remote,
                 access_key_id="",
-                operation=SHED_OPERATION,
+                operation=operation,
                 method="PUT",
                 target=target,
                 status=503,
@@ -90,3 +101,6 @@ class UploadRefusals:
         )
         head = _HEAD.format(request_id, self._host_id, format_http_date(now_ms), len(body))
         return head.encode() + body
+
+    def _template_of(self, error: SlowDown) -> str:
+        return render(error, "{resource}", "{request_id}", self._host_id).decode()

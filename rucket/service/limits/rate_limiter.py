@@ -12,7 +12,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
-from rucket.service.limits.applicable_limits import READ_BYTES, READ_REQUESTS, applicable_limits
+from rucket.model.errors import SlowDown
+from rucket.service.limits.applicable_limits import (
+    READ_BYTES,
+    READ_REQUESTS,
+    WRITE_REQUESTS,
+    applicable_limits,
+)
 from rucket.service.limits.token_buckets import SET_SIZE_BYTES, TokenBuckets
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
@@ -27,6 +33,12 @@ if TYPE_CHECKING:
 
 BURST_S: Final = 1.0
 """A full token bucket holds the allowance for this time."""
+
+BACKLOG_S_MAX: Final = 10.0
+"""A new transfer is refused if it would wait longer. Clients time out after about a minute."""
+
+PACED_MAX: Final = 64
+"""A new transfer is refused while its limit is delaying this many transfers in the same process."""
 
 _ROUNDING_S: Final = 1e-4
 _CACHED_MAX: Final = 16_384
@@ -108,6 +120,24 @@ class RateLimiter:
         """Returns whether a number of requests or bytes is within a limit at the moment."""
         debt_s = self.buckets.debt_s(limit.key, now_s)
         return debt_s + amount / limit.rate <= BURST_S + _ROUNDING_S
+
+    def refuses(self, limit: Limit, now_s: float) -> bool:
+        """Returns whether a limit refuses new requests at the moment."""
+        if limit.kind in {READ_REQUESTS, WRITE_REQUESTS}:
+            return not self.has_tokens(limit, 1, now_s)
+        return (
+            self.paced_counts[limit.key] >= PACED_MAX
+            or self.buckets.debt_s(limit.key, now_s) - BURST_S > BACKLOG_S_MAX
+        )
+
+    def refusal(self, limit: Limit) -> SlowDown:
+        """Reports that a limit has refused a request, and returns the error for the client."""
+        if self.observer is not None:
+            self.observer.refused(limit.scope, limit.name, limit.kind)
+        return SlowDown(
+            f"Please reduce your request rate. The {limit.scope} has reached its limit "
+            f"{limit.kind}."
+        )
 
     def take(self, limit: Limit, amount: int, now_s: float) -> float:
         """Charges requests or bytes to a limit, and returns the wait that the limit demands."""

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import SlowDown
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.limits.applicable_limits import (
     BUCKET,
@@ -25,23 +24,17 @@ from rucket.service.limits.applicable_limits import (
     WRITE_REQUESTS,
 )
 from rucket.service.limits.limited_memory import with_limited_memory
-from rucket.service.limits.rate_limiter import BURST_S
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.model.errors import SlowDown
     from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
-
-BACKLOG_S_MAX: Final = 10.0
-"""A new transfer is refused if it would wait longer. Clients time out after about a minute."""
-
-PACED_MAX: Final = 64
-"""A new transfer is refused while its limit is delaying this many transfers in the same process."""
 
 _READ_ACTIONS: Final = ("s3:Get", "s3:List")
 _RECHECK_S: Final = 1.0
@@ -58,7 +51,7 @@ class RequestMeter:
         use_small_buffers: Makes the request's body arrive in small pieces.
 
     Attributes:
-        is_refused: Whether a limit has refused the request.
+        refused_by: The limit that has refused the request, if any.
         waited_s: The time for which the limits have delayed the request.
     """
 
@@ -84,7 +77,7 @@ class RequestMeter:
         self._is_owners_read = False
         self._unpaced_bytes = self._prepaid_bytes = 0
         self._delaying_keys: set[int] = set()
-        self.is_refused = False
+        self.refused_by: Limit | None = None
         self.waited_s = 0.0
 
     def admit(self, requester: Requester, source_bucket: str | None = None) -> None:
@@ -104,12 +97,8 @@ class RequestMeter:
         paced = [each for each in self._limits if each.kind == self._bytes_kind]
         if source_bucket is not None:
             paced += self._limits_for(READ_BYTES, source_bucket)
-        for limit in counted:
-            if not limiter.has_tokens(limit, 1, now_s):
-                raise self._refusal(limit)
-        for limit in paced:
-            backlog_s = limiter.buckets.debt_s(limit.key, now_s) - BURST_S
-            if backlog_s > BACKLOG_S_MAX or limiter.paced_counts[limit.key] >= PACED_MAX:
+        for limit in counted + paced:
+            if limiter.refuses(limit, now_s):
                 raise self._refusal(limit)
         is_slow = any(each.rate < _LARGE_BUFFERS_FROM_BYTES_PER_S for each in paced)
         if is_slow and self._use_small_buffers is not None:
@@ -195,7 +184,7 @@ class RequestMeter:
     def close(self) -> None:
         """Ends the request."""
         limiter = self._limiter
-        if self._unpaced_bytes and not self.is_refused:
+        if self._unpaced_bytes and self.refused_by is None:
             for limit in self._limits:
                 if limit.kind == WRITE_BYTES and (self._is_authorized or limit.scope != BUCKET):
                     limiter.take(limit, self._unpaced_bytes, self._clock.monotonic_s())
@@ -239,11 +228,6 @@ class RequestMeter:
             self._release_slot()
 
     def _refusal(self, limit: Limit) -> SlowDown:
-        self.is_refused = True
+        self.refused_by = limit
         self._release_slot()  # Draining the body can take seconds.
-        if self._limiter.observer is not None:
-            self._limiter.observer.refused(limit.scope, limit.name, limit.kind)
-        return SlowDown(
-            f"Please reduce your request rate. The {limit.scope} has reached its limit "
-            f"{limit.kind}."
-        )
+        return self._limiter.refusal(limit)

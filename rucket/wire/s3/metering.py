@@ -15,15 +15,18 @@ from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS
 from rucket.service.authorization.decision import DecisionTrail
 from rucket.service.limits.request_meter import RequestMeter
+from rucket.service.limits.upload_floods import UploadFloods
 from rucket.wire.s3.exchange import close_chunks
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.s3.routing import PREFLIGHT
+from rucket.wire.sigv4.signature import ALGORITHM
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from rucket.policy.requester import Requester
     from rucket.ports.disk import Buffer
+    from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
     from rucket.service.overload.admission_queue import AdmissionQueue
     from rucket.wire.s3.exchange import Exchange
@@ -38,6 +41,7 @@ class Metering:
     def __init__(self, limiter: RateLimiter, queue: AdmissionQueue) -> None:
         self._limiter = limiter
         self._queue = queue
+        self.floods = UploadFloods(limiter)
 
     def admit(
         self, exchange: Exchange, requester: Requester, headers: Mapping[str, str], operation: str
@@ -71,6 +75,11 @@ class Metering:
             exchange.trail = DecisionTrail()
         exchange.trail.on_allowed = meter.access_allowed
         exchange.incoming.pace = meter.pace_upload
+
+    def record_refusal(self, exchange: Exchange, limit: Limit) -> None:
+        """Counts a refused upload toward a flood of the access key that has signed it."""
+        if exchange.method == "PUT" and exchange.access_key_id and "expect" in exchange.headers:
+            self.floods.record(f"{ALGORITHM} Credential={exchange.access_key_id}", limit)
 
     def _release_slot(self, exchange: Exchange) -> None:
         if exchange.ticket is not None:

@@ -20,7 +20,7 @@ from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.requests.bucket_placement import PlacementChange, set_bucket_placement
-from rucket.service.limits.request_meter import PACED_MAX
+from rucket.service.limits.rate_limiter import PACED_MAX
 from rucket.service.limits.token_buckets import SET_SIZE_BYTES, TokenBuckets
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.state.commands import PutEntities

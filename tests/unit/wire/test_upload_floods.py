@@ -8,7 +8,7 @@ from rucket.service.limits.upload_floods import REFUSALS_MIN
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from tests.unit.fakes import ALICE, BOB
 from tests.unit.in_process_client import Client
-from tests.unit.wire.test_rate_limits import OK, SLOW_DOWN, Store, statuses
+from tests.unit.wire.limited_store import OK, SLOW_DOWN, Store, statuses
 
 UPLOAD = "PUT", "/bucket/key", b"data", {"expect": "100-continue"}
 

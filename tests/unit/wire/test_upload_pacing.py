@@ -7,7 +7,7 @@ import pytest
 
 from rucket.state.iam.user_facts import USER_RATE_LIMITS
 from tests.unit.in_process_client import Transfer
-from tests.unit.wire.test_rate_limits import KIB, MIB, OK, Store
+from tests.unit.wire.limited_store import KIB, MIB, OK, Store
 
 
 @pytest.mark.parametrize(("size_kib", "turn_kib"), [(32, 32), (64, 64), (256, 64)])

@@ -12,9 +12,10 @@ An upload keeps its chunks until its first write has completed. Until then, any 
 sends the fragment to the owning node instead, which may choose another disk. A later error loses
 the fragment, as it does on the owner.
 
-The fragments of a blob on one node are all written directly, or are all sent to the owner. A claim
-on a disk is local to a process (`rucket.store.blobs.slot_disks`), so two processes could otherwise
-store two fragments on one disk.
+This process and the owner never write fragments of one blob at the same time. A claim on a disk is
+local to a process (`rucket.store.blobs.slot_disks`), so they could otherwise choose the same disk.
+An early fallback therefore sends all fragments to the owner. Once a fragment has begun to finish,
+another fragment is sent only after the direct writes have ended.
 """
 
 from __future__ import annotations
@@ -106,13 +107,26 @@ class _Group:
         self.open_count = 0
 
     def settle(self) -> None:
-        """Lets the uploads finish once each of their disks has completed a write."""
+        """Releases the written chunks once each of the disks has completed a write."""
         if self.route is _Route.UNDECIDED and all(
             each.has_written or each.is_done for each in self.uploads
         ):
             self.route = _Route.DIRECT
             for each in self.uploads:
                 each.go_direct(is_alone=len(self.uploads) == 1)
+
+    def begin_finish(self, upload: _Upload) -> None:
+        """Lets an upload finish without waiting for the other disks.
+
+        The writer has queued all chunks by now, so the other uploads can keep theirs.
+        """
+        self.route = _Route.DIRECT
+        upload.go_direct(is_alone=len(self.uploads) == 1)
+
+    def wake(self) -> None:
+        """Wakes the uploads that wait for the end of the direct writes."""
+        for each in self.uploads:
+            each.wake()
 
     def fall_back(self, reason: DirectWrite) -> None:
         """Sends all fragments to the owner. No fragment has been linked yet."""
@@ -163,6 +177,12 @@ class DirectUploads:
     def is_busy(self) -> bool:
         """Whether a thread may be using one of the node's disks."""
         return bool(self.running)
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a thread is stuck on one of the node's disks."""
+        with self.lock:
+            return any(each.call_s >= STALL_S for each in self.running)
 
     def send(self, fragment: Fragment, *, is_reachable: bool) -> ReplicaUpload:
         """See `BlobPeer.send`. Start all fragments of a blob before writing to any of them."""
@@ -255,7 +275,8 @@ class _Upload(ReplicaUpload):
         self._oldest_s: float | None = None
 
     @property
-    def _is_direct(self) -> bool:
+    def is_direct(self) -> bool:
+        """Whether this process is still writing the fragment."""
         return not (self.is_done or self._is_forwarded)
 
     @property
@@ -267,7 +288,7 @@ class _Upload(ReplicaUpload):
     def backlog_s(self) -> float:
         """The age of the chunk that is being written directly. Needs no lock."""
         oldest_s = self._oldest_s
-        return self._now_s() - oldest_s if oldest_s is not None and self._is_direct else 0.0
+        return self._now_s() - oldest_s if oldest_s is not None and self.is_direct else 0.0
 
     @property
     def is_worth_waiting_for(self) -> bool:
@@ -322,7 +343,7 @@ class _Upload(ReplicaUpload):
         self._queue.append(chunk)
         self._uploads.queued_bytes += chunk.size_bytes
         self._changed.notify_all()
-        if self._is_direct and not self._is_started:
+        if self.is_direct and not self._is_started:
             self._is_started = True
             try:
                 self._uploads.threads.start(self._write_directly, "direct-write")
@@ -346,11 +367,14 @@ class _Upload(ReplicaUpload):
         """
         if not (is_alone and self._kept and self._kept[0].size_bytes == self._fragment.size_bytes):
             self._kept = None
+
+    def wake(self) -> None:
+        """Makes the upload's threads check their conditions again."""
         self._changed.notify_all()
 
     def forward(self, reason: DirectWrite) -> None:
         """Abandons the direct write, and sends the fragment to the owner from its start."""
-        if not self._is_direct:
+        if not self.is_direct:
             return
         assert self._kept is not None, "an upload keeps its chunks until its route is decided"
         self._is_forwarded = True
@@ -358,7 +382,7 @@ class _Upload(ReplicaUpload):
         self._uploads.queued_bytes += sum(each.size_bytes for each in self._kept)
         self._queue.extendleft(reversed(self._kept))
         self._kept = None
-        self._changed.notify_all()
+        self._group.wake()
         try:
             self._uploads.threads.start(self._send_to_owner, "forward-write")
         except RuntimeError:  # the system's thread limit was reached
@@ -366,22 +390,26 @@ class _Upload(ReplicaUpload):
 
     def check(self, *, is_reachable: bool) -> None:
         """Gives up a direct write whose node has stopped or whose disk hangs."""
-        is_undecided = self._group.route is _Route.UNDECIDED
+        is_undecided = self._group.route is _Route.UNDECIDED or not self.has_written
         if not (is_reachable and self.store.is_valid):
             self._give_up(DirectWrite.UNAVAILABLE)
         elif is_undecided and self.call_s >= STALL_S:
             self._give_up(DirectWrite.STALLED)
-        elif self._is_direct and self.call_s >= SYNC_TIMEOUT_S:
+        elif self.is_direct and self.call_s >= SYNC_TIMEOUT_S:
             self._fail()
 
     def _give_up(self, reason: DirectWrite) -> None:
-        if self._is_direct and self._kept is not None:
-            self._group.fall_back(reason)
-        elif self._is_direct:
+        if not self.is_direct:
+            return
+        if self._kept is None:
             self._fail()
+        elif self._group.route is _Route.UNDECIDED:
+            self._group.fall_back(reason)
+        else:
+            self.forward(reason)
 
     def _fail(self) -> None:
-        if self._is_direct:
+        if self.is_direct:
             self._uploads.record(DirectWrite.FAILED)
         self.end(is_stored=False)
 
@@ -392,7 +420,7 @@ class _Upload(ReplicaUpload):
         self.is_done, self._kept = True, None
         while self._queue:
             self._remove_chunk()
-        self._changed.notify_all()
+        self._group.wake()
         self._group.settle()
         self._uploads.remove(self)
         self._fragment.on_done(is_stored)
@@ -425,8 +453,10 @@ class _Upload(ReplicaUpload):
         """Waits for the next chunk. Returns None if the direct write is over."""
         queue = self._queue
         with self._changed:
-            while self._is_direct:
-                if queue and (queue[0].data is not None or self._group.route is _Route.DIRECT):
+            while self.is_direct:
+                if queue:
+                    if queue[0].data is None:
+                        self._group.begin_finish(self)
                     self._called_s, self._oldest_s = self._now_s(), queue[0].queued_s
                     return queue[0]
                 self._changed.wait()
@@ -435,7 +465,7 @@ class _Upload(ReplicaUpload):
     def _end_call(self) -> None:
         with self._changed:
             self._called_s = self._oldest_s = None
-            if not self._is_direct:
+            if not self.is_direct:
                 return
             chunk = self._remove_chunk()
             if chunk.data is None:
@@ -459,11 +489,21 @@ class _Upload(ReplicaUpload):
                 self._called_s = None
                 self._uploads.running.discard(self)
 
+    def _wait_for_direct_writes(self) -> bool:
+        """Waits for the blob's other fragments. Returns False if this upload has ended."""
+        with self._changed:
+            self._changed.wait_for(
+                lambda: self.is_done or not any(each.is_direct for each in self._group.uploads)
+            )
+            return not self.is_done
+
     def _send_to_owner(self) -> None:
         def on_done(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it
             with self._changed:
                 self.end(is_stored=is_stored)
 
+        if not self._wait_for_direct_writes():
+            return None
         upload = self._fragment.send_to_owner(on_done)
         while True:
             with self._changed:

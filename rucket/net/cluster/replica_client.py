@@ -65,7 +65,7 @@ from rucket.model.messages.replica_messages import (
 from rucket.model.records import UNDECODABLE
 from rucket.net.clients.http_client import IDLE_S_MAX
 from rucket.net.cluster.bulk_dialer import BulkDialer
-from rucket.net.cluster.direct_uploads import DirectUploads, Fragment
+from rucket.net.cluster.direct_uploads import STALL_S, DirectUploads, Fragment
 from rucket.net.cluster.https_upload import (
     PEER_ERRORS,
     SYNC_TIMEOUT_S,
@@ -201,9 +201,12 @@ class ReplicaClient(BlobPeer):
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
+        timeout_s = SYNC_TIMEOUT_S
         if self._direct is not None:
             self._direct.close()
-        self._link.close(SYNC_TIMEOUT_S)  # This waits for the writes of the bulk link as well.
+            if self._direct.is_stalled:  # A process that is killed now would keep its locks.
+                timeout_s = STALL_S
+        self._link.close(timeout_s)  # This waits for the writes of the bulk link as well.
         self._bulk_link.close(0.0)
         self._stream_link.close(0.0)
         self._threads.close()

@@ -56,6 +56,7 @@ class Node:
         self.now_s, self.is_writing, self.is_serving = 0.0, None, True
         self.direct, self.forwarded, self.outcomes, self.faults = {}, {}, {}, {}
         self.results, self.hung, self.thawed = Counter(), [], threading.Event()
+        self.finishing, self.overlaps = set(), []  # Two processes must not write one blob.
         self.restart()
         clock = SimpleNamespace(monotonic_s=lambda: self.now_s)
         self.uploads = DirectUploads(
@@ -74,8 +75,10 @@ class Node:
     def close(self):
         self.offered.is_valid = False
 
-    def _create(self, file_id, _size_bytes):
+    def _create(self, file_id, size_bytes):
         def on_call(number):
+            if number > -(-size_bytes // 3):
+                self.finishing.add(file_id)
             fault = self.faults.get((file_id, number))
             if fault == "fails":
                 raise DeviceError("Input/output error")
@@ -86,6 +89,9 @@ class Node:
         return Writer(on_call, partial(self.direct.__setitem__, file_id))
 
     def _send_to_owner(self, file_id, on_done):
+        writing = {each for each in slot_ids(file_id) if self.outcomes.get(each) == []}
+        self.overlaps += writing & self.finishing - {file_id}
+
         def on_finish(chunks):
             self.forwarded[file_id] = chunks
             on_done(True)  # noqa: FBT003
@@ -129,7 +135,7 @@ def node():
     node.uploads.close()
     node.thawed.set()
     wait_until(lambda: not node.uploads.is_busy)
-    assert (node.uploads.queued_bytes, node.is_writing) == (0, False)
+    assert (node.uploads.queued_bytes, node.is_writing, node.overlaps) == (0, False, [])
 
 
 def test_the_disks_get_the_writers_own_buffers(node):
@@ -143,7 +149,14 @@ def test_the_disks_get_the_writers_own_buffers(node):
 
 @pytest.mark.parametrize("call", [CREATE, FIRST_WRITE])
 def test_an_early_error_sends_all_of_a_nodes_fragments_to_that_node(node, call):
-    file_ids = node.upload(2, [(1, call, "fails")])
+    file_ids = node.start(2, [(1, call, "fails")])
+    for upload in file_ids.values():
+        upload.write(CHUNKS[0])
+    wait_until(lambda: node.results)
+    for upload in file_ids.values():
+        for chunk in CHUNKS[1:]:
+            upload.write(chunk)
+        upload.finish()
 
     assert node.wait_for(file_ids) == [True, True]
     assert (node.direct, node.results) == ({}, {"refused": 2})
@@ -174,13 +187,27 @@ def test_a_fragment_of_the_wrong_size_is_not_stored(node):
 def test_a_hung_disk_is_left_to_its_owner_until_that_node_restarts(node):
     file_ids = node.upload(2, [(1, FIRST_WRITE, "hangs")])
     wait_until(lambda: node.hung)
+    assert node.wait_for(file_ids[:1]) == [True]  # The healthy disk does not wait.
     node.pass_time(STALL_S)
     file_ids += node.upload(2)
 
     assert node.wait_for(file_ids) == [True] * 4
-    assert (node.direct, node.results, node.uploads.backlog_s) == ({}, {"stalled": 4}, 0)
+    assert (list(node.direct), list(node.forwarded.keys() & file_ids[:1])) == (file_ids[:1], [])
+    assert (node.results, node.uploads.backlog_s) == ({"ok": 1, "stalled": 3}, 0)
     node.restart()
-    assert (node.wait_for(node.upload()), node.results["ok"]) == ([True], 1)
+    assert (node.wait_for(node.upload()), node.results["ok"]) == ([True], 2)
+
+
+def test_the_owner_gets_a_fragment_only_after_its_blobs_direct_writes_have_ended(node):
+    uploads = node.start(2, [(0, 2, "hangs"), (1, FIRST_WRITE, "fails")], size_bytes=3)
+    for count, upload in enumerate(uploads.values()):
+        upload.write(b"one")
+        upload.finish()
+        wait_until(lambda count=count: node.results if count else node.hung)
+
+    node.thawed.set()
+
+    assert (node.wait_for(uploads), node.results) == ([True, True], {"ok": 1, "refused": 1})
 
 
 def test_a_late_hang_times_out_and_delays_no_other_disk(node):
@@ -243,7 +270,7 @@ def test_the_owner_gets_the_fragments_beyond_the_limit(node):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_each_fragment_has_one_true_result_and_each_blob_has_one_route(node, seed):
+def test_each_fragment_has_one_true_result(node, seed):
     random, blobs = Random(seed), []
     for _ in range(12):
         count, effect = random.randint(1, 2), random.choice(("fails", "hangs", "works"))
@@ -259,7 +286,6 @@ def test_each_fragment_has_one_true_result_and_each_blob_has_one_route(node, see
     stored = node.direct | node.forwarded
     assert all(chunks == list(CHUNKS) for chunks in stored.values())
     for file_ids in blobs:
-        assert not (node.direct.keys() & file_ids and node.forwarded.keys() & file_ids)
         for each in file_ids:
             assert node.outcomes[each] in ([False], [each in stored])
     assert node.results.total() == len(node.outcomes)

@@ -134,6 +134,12 @@ class ForkedProcess:
                 self._exit_code = os.waitstatus_to_exitcode(status)
         return self._exit_code
 
+    def abandon(self) -> None:
+        """Treats a process that is exiting, but is stuck on a disk, as killed."""
+        if self.exit_code() is None:
+            self._exit_code = -signal.SIGKILL
+            reap_later(self.pid)
+
     def send_signal(self, number: signal.Signals) -> None:
         """Sends a signal to the process. Does nothing if the process has exited."""
         if self.exit_code() is None:
@@ -153,7 +159,9 @@ class ChildProcess(ForkedProcess):
     """
 
     def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
-        held = {held_descriptor, *SIBLINGS.descriptors}
+        if spec.role == "gateway":
+            SIBLINGS.bind_peer_port(spec.name, spec.settings.cluster)
+        held = {held_descriptor, *SIBLINGS.descriptors_of(spec.name)}
         super().__init__(partial(run_child, spec), held)
 
 

@@ -3,6 +3,8 @@
 The machine's supervisor creates the sockets for clients, and each gateway inherits its own. The
 supervisor can therefore take a node off the port even if its processes are stuck on a disk and
 cannot be killed. A gateway starts to listen only when its node can serve requests.
+
+For the same reason, a node's supervisor creates each gateway's socket for the other nodes.
 """
 
 from __future__ import annotations
@@ -14,12 +16,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.daemon.machine_board import BoardLink, gateway_name
 from rucket.daemon.port_sharing import share_port
+from rucket.net.sockets.shared_ports import bind_shared
 from rucket.service.health_checks import HealthChecks
 from rucket.service.minority_reads import may_read_without_majority
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from rucket.config.cluster import ClusterSettings
     from rucket.daemon.child import StopSignal
     from rucket.daemon.machine_board import MachineBoard
     from rucket.net.http.server import HttpServer
@@ -60,6 +64,7 @@ class Siblings:
 
     def __init__(self) -> None:
         self._listeners: Mapping[str, tuple[int, socket.socket]] = {}
+        self._peer_listeners: dict[str, socket.socket] = {}
         self._barrier: DrainBarrier | None = None
         self._board: MachineBoard | None = None
         self._node = ""
@@ -81,10 +86,32 @@ class Siblings:
         self._listeners, self._barrier = listeners, barrier
         self._node, self._board, self.machine = node, board, BoardLink(board, node)
 
-    @property
-    def descriptors(self) -> set[int]:
-        """The descriptors that a child process must keep open."""
-        return {listener.fileno() for _, listener in self._listeners.values()}
+    def descriptors_of(self, child: str) -> set[int]:
+        """Returns the descriptors that a child process must keep open."""
+        descriptors = {listener.fileno() for _, listener in self._listeners.values()}
+        if child in self._peer_listeners:
+            descriptors.add(self._peer_listeners[child].fileno())
+        return descriptors
+
+    def bind_peer_port(self, gateway: str, cluster: ClusterSettings) -> None:
+        """Creates the socket on which a gateway that is about to start serves the other nodes.
+
+        Raises:
+            OSError: the address is in use.
+        """
+        if self._board is not None:
+            address = cluster.blob_bind_address
+            self._peer_listeners[gateway] = bind_shared(address.host, address.port)
+
+    def peer_listener(self) -> socket.socket | None:
+        """Returns this gateway's socket for the other nodes, if it belongs to a machine."""
+        return None if self._board is None else self._peer_listeners[gateway_name()].dup()
+
+    def close_peer_port(self, gateway: str) -> None:
+        """Takes a gateway off the port for the other nodes, even if it is stuck on a disk."""
+        if (listener := self._peer_listeners.pop(gateway, None)) is not None:
+            stop_listening(listener)
+            listener.close()
 
     async def await_listener(
         self, context: GatewayContext, stop: StopSignal, has_layout: Callable[[], bool]

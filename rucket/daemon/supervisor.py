@@ -32,11 +32,13 @@ from rucket.daemon.process import ChildProcess, prepare_children
 from rucket.daemon.process_slot import ProcessSlot, describe_exit
 from rucket.daemon.shared_limits import shared_token_buckets
 from rucket.daemon.shutdown import Shutdown
+from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.subsystems import configured_modules
 from rucket.daemon.supervision import Supervision, track_activity
 from rucket.observe.log import get_logger
 from rucket.observe.metrics.metric_directory import DIRECTORY, empty_metric_directory
 from rucket.observe.metrics.metric_memory import MetricMemory
+from rucket.runtime.thread_states import is_exiting
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
@@ -58,6 +60,9 @@ CONSOLE_MODULE: Final = "rucket.daemon.console"
 
 START_ATTEMPTS_MAX: Final = 5
 """The server stops if a process exits this many times in a row without ever becoming ready."""
+
+STUCK_EXIT_S: Final = 1.0
+"""A machine's gateway that has been exiting for this long is stuck on a disk, and is replaced."""
 
 _log = get_logger(__name__)
 
@@ -96,6 +101,7 @@ class Supervisor(Supervision[ProcessSlot]):
         super().__init__(clock, [ProcessSlot(spec.name, spec.role) for spec in specs], announce)
         self._node = self._slots[0]
         self._shutdown: Shutdown | None = None
+        self._abandon_at: dict[str, float] = {}
 
     @override
     def _prepare(self, stack: ExitStack) -> None:
@@ -121,6 +127,7 @@ class Supervisor(Supervision[ProcessSlot]):
             deadlines = [self._shutdown.next_deadline]
         else:
             deadlines = [slot.start_at for slot in self._waiting_slots()]
+            deadlines += self._abandon_at.values()
         return max(0.0, min(deadlines) - self._clock.monotonic_s()) if deadlines else None
 
     def _waiting_slots(self) -> list[ProcessSlot]:
@@ -131,7 +138,23 @@ class Supervisor(Supervision[ProcessSlot]):
         return [slot for slot in eligible if slot.process is None]
 
     @override
+    def _watch(self, slot: ProcessSlot) -> None:
+        """A machine's gateways use the disks of all nodes, so any hung disk can block their exit.
+
+        The kernel does not report such an exit, so the machine's supervisor sends SIGCHLD. The
+        stuck process keeps its locks, and runs no more code.
+        """
+        is_replaceable = SIBLINGS.machine and slot.role == "gateway" and self._shutdown is None
+        if is_replaceable and slot.process is not None and is_exiting(slot.pid):
+            now = self._clock.monotonic_s()
+            if now >= self._abandon_at.setdefault(slot.name, now + STUCK_EXIT_S):
+                slot.process.abandon()
+        super()._watch(slot)
+
+    @override
     def _handle_exit(self, slot: ProcessSlot, code: int) -> None:
+        self._abandon_at.pop(slot.name, None)
+        SIBLINGS.close_peer_port(slot.name)
         pid, failure = slot.pid, f"the {slot.name} process can't run"
         self._metrics.remove_live_gauges(slot.name)
         if not self._record_exit(slot, code):

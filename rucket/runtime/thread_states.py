@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
+
+_FLAGS_FIELD: Final = 6
+_PF_EXITING: Final = 0x4
 
 
 def is_runnable(pid: int) -> bool:
@@ -16,6 +20,17 @@ def is_runnable(pid: int) -> bool:
             with suppress(OSError):  # The thread has ended.
                 if _state_of(thread) == b"R":
                     return True
+    return False
+
+
+def is_exiting(pid: int) -> bool:
+    """Returns whether the main thread of a process has begun to exit, or has exited.
+
+    The process cannot be reaped, and keeps its descriptors, while any thread is stuck on a disk.
+    """
+    with suppress(OSError):
+        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].split()
+        return bool(int(fields[_FLAGS_FIELD]) & _PF_EXITING)
     return False
 
 

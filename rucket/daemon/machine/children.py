@@ -28,6 +28,7 @@ from rucket.model.errors import OperatingError
 from rucket.net.sockets.shared_ports import bind_shared
 from rucket.observe.log import set_process_name, set_process_scope
 from rucket.observe.metrics.endpoint import serve_metrics
+from rucket.runtime.thread_states import is_exiting
 from rucket.runtime.worker_threads import WorkerThreads
 
 if TYPE_CHECKING:
@@ -198,6 +199,12 @@ class Node(Child):
                 Service.NOTHING, self._board.rivals_of((self.name, name)), now
             ):
                 stop_listening(listener)
+
+    def report_stuck_exits(self) -> None:
+        """Wakes the node's supervisor if a gateway has died but is stuck on a disk."""
+        pids = (self._board.readiness[self.name, name].read().pid for name in self._gateways)
+        if any(pid and is_exiting(pid) for pid in pids):
+            self.signal(signal.SIGCHLD)
 
     def _close_listeners(self) -> None:
         self._board.forget_node(self.name, keeps_devices=True)

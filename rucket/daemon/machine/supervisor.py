@@ -121,6 +121,7 @@ class MachineSupervisor(Supervision[Child]):
         for node in self._nodes:
             plan = self._plan(node)
             node.withdraw_frozen_gateways(now)
+            node.report_stuck_exits()
             if plan is None or (node.plan is not None and node.plan.data_dir != plan.data_dir):
                 node.kill(now)
             elif plan != node.plan:

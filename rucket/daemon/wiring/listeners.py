@@ -12,6 +12,7 @@ from rucket.service.upload_memory import UploadMemory
 from rucket.wire.s3.malformed_requests import render_malformed_request
 
 if TYPE_CHECKING:
+    import socket
     import ssl
 
     from rucket.config.settings import Settings
@@ -37,12 +38,14 @@ async def serve_nodes(
     *,
     idle_s: float,
     send_timeout_s: float,
+    listener: socket.socket | None = None,
 ) -> HttpServer:
     """Starts serving requests from other nodes or regions. All gateway processes share the port.
 
     Args:
         tls: a server context that requires a client certificate.
         idle_s: the idle timeout of a connection.
+        listener: a socket that is already bound to `address`.
     """
     limits = HttpLimits(
         connection_count_max=settings.server.max_connections,
@@ -55,5 +58,8 @@ async def serve_nodes(
         application, malformed_request_response, limits, SystemClock(), memory
     )
     server.is_idle = ACTIVITY.is_quiet  # The connections of other nodes stay open.
-    await server.listen(address.host, address.port, tls)
+    if listener is None:
+        await server.listen(address.host, address.port, tls)
+    else:
+        server.listen_on(listener, tls)
     return server

@@ -36,6 +36,7 @@ from rucket.observe.metrics.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
+from rucket.runtime.device_waits import DeviceWaits
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX, packed_id_prefix
@@ -52,6 +53,7 @@ from rucket.store.blobs.device_preparation import (
     write_registry,
 )
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
+from rucket.store.blobs.device_table import ignore_wait
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
@@ -355,7 +357,8 @@ async def watch_devices(
     hanging: set[int] = set()
     while True:
         for number, path in devices.paths.items():
-            if (stalled_s := tasks.stalled_s(number)) >= _WATCH_INTERVAL_S:
+            stalled_s = max(tasks.stalled_s(number), devices.blobs.stalled_s(number))
+            if stalled_s >= _WATCH_INTERVAL_S:
                 tasks.note_activity()
             is_hanging = stalled_s >= DEVICE_TIMEOUT_S
             metrics.report(number, hangs=is_hanging)
@@ -504,6 +507,7 @@ def open_node_devices(
     opens_fragments: bool = False,
     reads_all_headers: bool = False,
     flags: DeviceFlags | None = None,
+    is_reported_failed: Callable[[str], bool] = lambda _: False,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
@@ -518,6 +522,7 @@ def open_node_devices(
         reads_all_headers: whether listings ignore summaries. They always do so in read-only use
             and on a draining device.
         flags: the flags of other handles in this process, which then notice returns together.
+        is_reported_failed: returns whether another process has found a device's path unusable.
 
     Raises:
         CorruptionError, UnknownFormatError: the device registry cannot be read.
@@ -624,6 +629,9 @@ def open_node_devices(
             each.explain_replaced(blob_id)
 
     note_replacements(registry)
+    paths = {device.number: device.path for device in devices if device.number in by_number}
+    waits = DeviceWaits(stalled_s, lambda number: is_reported_failed(paths.get(number, "")))
+    has_waits = has_peers and device_count > 1
     node_blobs = NodeBlobs(
         [*devices, *old],
         disk,
@@ -631,7 +639,8 @@ def open_node_devices(
         host.random,
         host.clock,
         has_relocated_blobs=has_moved_blobs or bool(old),
-        stalled_s=stalled_s,
+        stalled_s=waits.stalled_s if has_waits else stalled_s,
+        waiting_for=waits.waiting_for if has_waits else ignore_wait,
         has_replicas=has_peers,
         cluster_version=cluster_version,
         opens_fragments=has_peers or opens_fragments,
@@ -647,7 +656,6 @@ def open_node_devices(
     draining = tuple(
         known for known in registry if known.use in (DeviceUse.DRAINING, DeviceUse.DRAINED)
     )
-    paths = {device.number: device.path for device in devices if device.number in by_number}
     usable = set(present)
 
     def on_return(number: int) -> None:

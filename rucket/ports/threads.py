@@ -6,6 +6,7 @@ sync, do so through this port, so that the simulator controls their order.
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
@@ -53,3 +54,10 @@ class Threads(Protocol):
     def start(self, work: Callable[[], None], name: str) -> None:
         """Runs `work` on a new daemon thread. `work` may block but must not raise."""
         ...
+
+    def away_from_device(self) -> AbstractContextManager[None]:
+        """Marks work that waits for other devices or nodes than the device of this thread's pool.
+
+        That device does not count as stalled because of this work.
+        """
+        return nullcontext()

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from rucket.ports.threads import Signal, Threads
+from rucket.runtime.worker_threads import away_from_device
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
 
 
 class SystemSignal(Signal):
@@ -47,3 +49,7 @@ class SystemThreads(Threads):
     @override
     def start(self, work: Callable[[], None], name: str) -> None:
         threading.Thread(target=work, name=name, daemon=True).start()
+
+    @override
+    def away_from_device(self) -> AbstractContextManager[None]:
+        return away_from_device()

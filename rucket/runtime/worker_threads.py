@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 from weakref import WeakSet
 
@@ -21,7 +21,7 @@ from rucket.runtime.thread_states import may_wait_for_disk
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Iterator
 
 _Call = tuple["asyncio.Future[Any]", "Callable[..., Any]", tuple[Any, ...]]
 
@@ -29,6 +29,13 @@ _MEMORY_S_MAX: Final = 1.0
 """Work that takes longer than this is assumed to have accessed the device."""
 
 _INSPECTION_INTERVAL_S: Final = 0.25
+
+_STUCK_S: Final = 1.0
+"""A thread that has been away from its device for this long no longer counts toward its pool."""
+
+_GROWTH_FACTOR_MAX: Final = 8
+_ABANDONED_S: Final = 30.0
+"""A closing pool does not wait for a thread that has been away from its device for this long."""
 
 
 _POOLS: Final[WeakSet[WorkerThreads]] = WeakSet()
@@ -42,6 +49,81 @@ def are_only_readers_busy() -> bool:
 def is_any_pool_busy() -> bool:
     """Returns whether this process has calls in progress."""
     return any(pool.is_busy for pool in _POOLS)
+
+
+class _Away(threading.local):
+    is_away = False
+
+
+_AWAY: Final = _Away()
+
+
+@contextmanager
+def away_from_device() -> Iterator[None]:
+    """See `Threads.away_from_device`."""
+    if _AWAY.is_away:
+        yield
+        return
+    thread = threading.current_thread()
+    _AWAY.is_away = True
+    if isinstance(thread, _Worker):
+        thread.away_s, thread.pool.has_left_device = time.monotonic(), True
+    try:
+        yield
+    finally:
+        _AWAY.is_away = False
+        if isinstance(thread, _Worker):
+            thread.started_s, thread.away_s = time.monotonic(), None
+
+
+def is_away_from_device() -> bool:
+    """Returns whether this thread is inside `away_from_device`."""
+    return _AWAY.is_away
+
+
+class StallClock:
+    """Measures how long a device has had pending calls without completing any I/O."""
+
+    def __init__(self) -> None:
+        self.responded_s = self._inspected_s = 0.0
+
+    def stalled_s(self, oldest_s: float, thread_ids: Callable[[], Iterable[int]]) -> float:
+        """Returns the length of the stall, given the start of the oldest pending call."""
+        if WorkerThreads.inspects_threads:
+            self.inspect(oldest_s, thread_ids)
+        since_s = max(oldest_s, self.responded_s)
+        stalled_s = time.monotonic() - since_s
+        return stalled_s if stalled_s < 1 else RUNNING_TIME.elapsed_s(since_s)
+
+    def inspect(self, oldest_s: float, thread_ids: Callable[[], Iterable[int]]) -> None:
+        """Restarts the clock if the device cannot be the cause."""
+        now_s = time.monotonic()
+        checked_s = max(oldest_s, self.responded_s, self._inspected_s)
+        # A thread may wait for a lock whose holder hangs on the device, so this excuse expires.
+        if now_s - checked_s < _INSPECTION_INTERVAL_S or now_s - oldest_s > STARVED_S_MAX:
+            return
+        if not any(map(may_wait_for_disk, thread_ids())):
+            self.responded_s = now_s
+        self._inspected_s = now_s
+
+
+class _Worker(threading.Thread):
+    """A pool's thread.
+
+    Attributes:
+        future: the result of the running call.
+        started_s: when that call began to use the pool's device, once any thread has been away.
+        away_s: when the thread entered `away_from_device`.
+    """
+
+    pool: WorkerThreads
+    future: asyncio.Future[Any] | None = None
+    started_s = 0.0
+    away_s: float | None = None
+
+    def is_away_for(self, duration_s: float) -> bool:
+        away_s = self.away_s
+        return away_s is not None and time.monotonic() - away_s >= duration_s
 
 
 class WorkerThreads:
@@ -67,16 +149,16 @@ class WorkerThreads:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, count: int, *, only_reads: bool = False
     ) -> None:
-        self._inspected_s = 0.0
         self.only_reads = only_reads
         self._loop = loop
         self._count = count
         self._calls: deque[_Call | None] = deque()
         self._idle: list[threading.Lock] = []
-        self._threads: list[threading.Thread] = []
+        self._threads: list[_Worker] = []
         self._pending: dict[asyncio.Future[Any], float] = {}
         self._cacheable: set[asyncio.Future[Any]] = set()
-        self._responded_s = 0.0
+        self._clock = StallClock()
+        self._is_replacing = self._is_closed = self.has_left_device = False
         _POOLS.add(self)
 
     @property
@@ -94,6 +176,9 @@ class WorkerThreads:
         future: asyncio.Future[Any] = self._loop.create_future()
         self._pending[future] = time.monotonic()
         self._submit((future, work, arguments))
+        if self.has_left_device and not self._is_replacing and not self._idle:
+            self._is_replacing = True
+            self._loop.call_later(_INSPECTION_INTERVAL_S, self._replace_stuck_threads)
         return future
 
     def call_cacheable(
@@ -114,7 +199,7 @@ class WorkerThreads:
         finally:
             ended_s = time.monotonic()
             if disk_read_count() != count or ended_s - started_s > _MEMORY_S_MAX:
-                self._responded_s = ended_s
+                self._clock.responded_s = ended_s
 
     @property
     def waiting_count(self) -> int:
@@ -134,22 +219,39 @@ class WorkerThreads:
                 return 0.0
             except RuntimeError:  # the event loop modified the dict concurrently
                 continue
+            if self.has_left_device:
+                if (started_s := self._oldest_on_device_s()) is None:
+                    return 0.0
+                return self._clock.stalled_s(started_s, self._threads_on_device)
             if self.inspects_threads:
-                self._inspect_threads(oldest_s)
-            since_s = max(oldest_s, self._responded_s)
+                self._clock.inspect(oldest_s, self._threads_on_device)
+            since_s = max(oldest_s, self._clock.responded_s)  # This saves a call per request.
             stalled_s = time.monotonic() - since_s
             return stalled_s if stalled_s < 1 else RUNNING_TIME.elapsed_s(since_s)
 
-    def _inspect_threads(self, oldest_s: float) -> None:
-        """Restarts the stall's clock if the device cannot be the cause."""
-        now_s = time.monotonic()
-        checked_s = max(oldest_s, self._responded_s, self._inspected_s)
-        # A thread may wait for a lock whose holder hangs on the device, so this excuse expires.
-        if now_s - checked_s < _INSPECTION_INTERVAL_S or now_s - oldest_s > STARVED_S_MAX:
-            return
-        if not any(may_wait_for_disk(each.native_id or 0) for each in tuple(self._threads)):
-            self._responded_s = now_s
-        self._inspected_s = now_s
+    def _threads_on_device(self) -> list[int]:
+        return [each.native_id or 0 for each in tuple(self._threads) if each.away_s is None]
+
+    def _oldest_on_device_s(self) -> float | None:
+        """Ignores the queued calls, because they may be waiting for threads that are away."""
+        starts = [
+            max(queued_s, each.started_s)
+            for each in tuple(self._threads)
+            if each.away_s is None
+            and (future := each.future) is not None
+            and (queued_s := self._pending.get(future)) is not None
+        ]
+        return min(starts, default=None)
+
+    def _replace_stuck_threads(self) -> None:
+        """Starts threads in place of those that are stuck on another device or node."""
+        self._is_replacing = bool(self._calls) and not self._is_closed
+        if self._is_replacing:
+            stuck_count = sum(each.is_away_for(_STUCK_S) for each in self._threads)
+            count = min(self._count + stuck_count, self._count * _GROWTH_FACTOR_MAX)
+            for _ in range(min(count - len(self._threads), len(self._calls))):
+                self._start_thread()
+            self._loop.call_later(_INSPECTION_INTERVAL_S, self._replace_stuck_threads)
 
     def fail_queued(self, error: Exception) -> None:
         """Fails all queued calls with `error`, without running them."""
@@ -163,7 +265,8 @@ class WorkerThreads:
 
     def _start_thread(self) -> None:
         name = f"blocking-{len(self._threads)}"
-        thread = threading.Thread(target=self._run, name=name, daemon=True)
+        thread = _Worker(target=self._run, name=name, daemon=True)
+        thread.pool = self
         try:
             thread.start()
         except RuntimeError:  # the system's thread limit was reached
@@ -202,14 +305,20 @@ class WorkerThreads:
     def _run(self) -> None:
         wakeup = threading.Lock()
         wakeup.acquire()
+        thread = threading.current_thread()
+        assert isinstance(thread, _Worker), "only the pool's own threads run its calls"
         while (call := self._next_call(wakeup)) is not None:
             future, work, arguments = call
+            if self.has_left_device:
+                thread.started_s = time.monotonic()
+            thread.future = future
             result: Any = None
             error: BaseException | None = None
             try:
                 result = work(*arguments)
             except BaseException as raised:  # noqa: BLE001 - passed to the awaiting task
                 error = raised
+            thread.future = None
             with suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
                 self._loop.call_soon_threadsafe(self._on_done, future, result, error)
             # Release the call's buffers, which would otherwise live until the next call.
@@ -219,7 +328,7 @@ class WorkerThreads:
         self, future: asyncio.Future[Any], result: Any, error: BaseException | None
     ) -> None:
         if self._untrack(future):
-            self._responded_s = time.monotonic()
+            self._clock.responded_s = time.monotonic()
         _resolve(future, result, error)
 
     def _untrack(self, future: asyncio.Future[Any]) -> bool:
@@ -231,10 +340,12 @@ class WorkerThreads:
 
     def close(self) -> None:
         """Waits for all submitted calls. No calls may be submitted afterwards."""
+        self._is_closed = True
         for _ in self._threads:
             self._submit(None)
         for thread in self._threads:
-            thread.join()
+            if not thread.is_away_for(_ABANDONED_S):
+                thread.join()
 
 
 def _resolve(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:

@@ -6,6 +6,7 @@ fault of the code. Where it takes turns (`tests.storage.interleaving`), who wait
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 from tests.simulator.errors import ProcessKilled, SimulationError
@@ -87,6 +88,10 @@ class SimulatedThreads:
     def signal(self) -> SimulatedSignal:
         """See `Threads.signal`."""
         return SimulatedSignal(self._pause)
+
+    def away_from_device(self) -> nullcontext[None]:
+        """See `Threads.away_from_device`. The simulator measures no stalls of thread pools."""
+        return nullcontext()
 
     def start(self, work: Callable[[], None], name: str) -> None:  # noqa: ARG002 - the port's
         """See `Threads.start`."""

@@ -207,6 +207,8 @@ def test_a_hung_disk_stops_neither_the_writes_nor_the_shutdown_of_the_other_node
         # The owner's own gateway would wait for the disk, so all requests go to the other nodes.
         connections = [machine.connect_to(each) for each in ("node-2", "node-3")]
         upload = machine.begin_direct_put(2, 3)
+        # Once the owner has reported the hung disk, large objects are replicated instead.
+        next(it for it in machine.processes_of(0) if "maint" in it.name()).suspend()
         disks[3].hang()
         upload.close()
 
@@ -243,3 +245,86 @@ def test_a_full_disk_keeps_its_reserve_and_a_dead_disk_loses_no_object(tmp_path)
         disks[3].die()
         machine.put_objects(6)
         machine.verify()
+
+
+@needs_root
+def test_an_upload_that_hangs_on_one_disk_does_not_disable_its_nodes_other_disk(tmp_path):
+    with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
+        machine = Machine(stack, tmp_path, [each.path for each in disks])
+        stack.callback(disks[3].thaw)
+        uploads = [machine.connect_to("node-1") for _ in range(8)]
+        disks[3].hang()
+        for number, upload in enumerate(uploads):  # These run on the threads of both devices.
+            machine.begin_put(upload, f"stuck-{number}", DATA[: 3 * MIB // 2], 3 * MIB // 2)
+
+        def is_reported():
+            return "has not responded for" in machine.server.log_path.read_text()
+
+        wait_until(is_reported, machine.server.log_tail, WAIT_S)
+        machine.connection = machine.connect_to("node-1")
+        machine.put_objects(2)
+        machine.connection = machine.connect_to("node-2")
+        machine.put_objects(2)
+        machine.verify()
+
+
+@needs_root
+def test_a_killed_gateway_is_replaced_while_its_write_hangs_on_another_nodes_disk(tmp_path):
+    with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
+        machine = Machine(stack, tmp_path, [each.path for each in disks])
+        stack.callback(disks[3].thaw)
+        machine.put_until_counted("ok", 9)
+        machine.connection = machine.connect_to("node-2")
+        (gateway,) = (it for it in machine.processes_of(1) if "gateway" in it.name())
+        listening = _listening_ports(gateway.pid)
+        disks[3].hang()
+        machine.put_objects(1)
+        wait_until(lambda: _stuck_threads(gateway), machine.server.log_tail, WAIT_S)
+
+        gateway.kill()
+
+        def is_replaced():
+            return "a process is ready" in machine.server.log_path.read_text()
+
+        wait_until(is_replaced, machine.server.log_tail, WAIT_S)
+        stuck = _stuck_threads(gateway)[0]
+        assert len(listening) == 2
+        assert _listening_ports(stuck) == {machine.server.address[1]}  # The successor shares it.
+        machine.connection = machine.connect_to("node-2")
+        machine.put_objects(2)
+        machine.verify()
+
+
+@needs_root
+def test_writes_that_need_every_disk_resume_while_a_nodes_second_disk_hangs(tmp_path):
+    with loop_disks(tmp_path, 6) as disks, ExitStack() as stack:
+        machine = Machine(stack, tmp_path, [each.path for each in disks])
+        stack.callback(disks[5].thaw)
+        disks[5].hang()
+
+        def is_reported():
+            return "the disk does not respond" in machine.server.log_path.read_text()
+
+        wait_until(is_reported, machine.server.log_tail, WAIT_S)
+        for node in ("node-2", "node-1"):
+            machine.connection = machine.connect_to(node)
+            machine.put_objects(1)  # The node needs a moment to report its disk.
+            count = len(machine.keys)
+            for _ in range(6):
+                machine.put()
+            assert len(machine.keys) == count + 6
+        machine.verify()
+
+
+def _stuck_threads(process):
+    found = []
+    for thread in process.threads():
+        with suppress(psutil.NoSuchProcess):
+            if psutil.Process(thread.id).status() == psutil.STATUS_DISK_SLEEP:
+                found.append(thread.id)
+    return found
+
+
+def _listening_ports(thread_id):
+    connections = psutil.Process(thread_id).net_connections("tcp")
+    return {each.laddr.port for each in connections if each.status == psutil.CONN_LISTEN}

@@ -9,7 +9,7 @@ Each node stores its fragment as an ordinary blob, under the ID of the whole blo
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -66,6 +66,12 @@ class FragmentWriters(BlobWriter):
         self._peers: Sequence[BlobPeer] = ()
         self._quorum: WriteQuorum
         self._is_finished = False
+        self._away: Callable[[], AbstractContextManager[None]] = nullcontext
+
+    def _follow_disks(self, members: Members) -> None:
+        """A node with several disks may write to other disks than that of the thread's pool."""
+        if any(it.name == members.local_name and it.disk_count > 1 for it in members.map.nodes):
+            self._away = self._threads.away_from_device
 
     def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
         """Starts the write. The position of a node in `holders` is its fragment number.
@@ -75,9 +81,11 @@ class FragmentWriters(BlobWriter):
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
         self._needed_count, self._peers = needed_count, members.peers
+        self._follow_disks(members)
         if members.local_name in holders:
             number = holders.index(members.local_name)
-            self._local_writers[number] = self._local.create_replica(self._id, size_bytes)
+            with self._away():
+                self._local_writers[number] = self._local.create_replica(self._id, size_bytes)
         peers_by_number = {
             number: members.peers_named([name]) for number, name in enumerate(holders)
         }
@@ -109,10 +117,11 @@ class FragmentWriters(BlobWriter):
 
     def _send(self, runs: Sequence[memoryview]) -> None:
         """Sends the next run of every fragment."""
-        for number, upload in self._uploads.items():
-            upload.write_parts([runs[number]])
-        for number in list(self._local_writers):
-            self._write_local(number, runs[number])
+        with self._away():
+            for number, upload in self._uploads.items():
+                upload.write_parts([runs[number]])
+            for number in list(self._local_writers):
+                self._write_local(number, runs[number])
         if self._quorum.is_impossible:
             raise self._quorum_error()
 
@@ -138,11 +147,12 @@ class FragmentWriters(BlobWriter):
             )
         for upload in self._uploads.values():
             upload.finish()
-        self._finish_local()
-        if not self._quorum.wait():
-            self._quorum.abort()
-            removal.remove_unpublished(self._local, [self._id])
-            raise self._quorum_error()
+        with self._away():
+            self._finish_local()
+            if not self._quorum.wait():
+                self._quorum.abort()
+                removal.remove_unpublished(self._local, [self._id])
+                raise self._quorum_error()
         self._is_finished = True
         self._encoder.close()
         return self._id
@@ -155,8 +165,9 @@ class FragmentWriters(BlobWriter):
         for upload in self._uploads.values():
             upload.abort()
         self._quorum.abort()
-        for writer in self._local_writers.values():
-            writer.abort()
+        with self._away():
+            for writer in self._local_writers.values():
+                writer.abort()
 
 
 class SlotWriters(FragmentWriters):
@@ -181,6 +192,7 @@ class SlotWriters(FragmentWriters):
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
         self._needed_count, self._peers, self._slots = needed_count, members.peers, holders
+        self._follow_disks(members)
         peers = {
             number: peer
             for number, slot in enumerate(holders)
@@ -188,7 +200,7 @@ class SlotWriters(FragmentWriters):
         }
         for number, slot in enumerate(holders):
             if node_of(slot) == members.local_name:
-                with suppress(*_DEVICE_FAILURES):
+                with suppress(*_DEVICE_FAILURES), self._away():
                     file_id = file_in(slot, self._id)
                     self._local_writers[number] = self._local.create_replica(file_id, size_bytes)
         slots = [holders[number] for number in (*peers, *self._local_writers)]
@@ -233,10 +245,11 @@ class SlotWriters(FragmentWriters):
     def _finish_slot(self, number: int, on_done: Callable[[], None]) -> None:
         writer, is_stored = self._local_writers[number], False
         try:
-            with suppress(*_DEVICE_FAILURES):
-                writer.finish()
-                is_stored = True
-            writer.abort()  # This does nothing to a finished blob.
+            with self._away():
+                with suppress(*_DEVICE_FAILURES):
+                    writer.finish()
+                    is_stored = True
+                writer.abort()  # This does nothing to a finished blob.
         finally:
             self._quorum.record_local(self._slots[number], is_stored=is_stored)
             on_done()

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rucket.cluster.fullness import is_full, is_in_full_minority
 from rucket.daemon.declarations import DECLARATIONS
+from rucket.daemon.failed_disks import FailedDisks
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
@@ -496,6 +497,7 @@ def _build_client(
         None if cluster is None else cluster.members.should_hold_token,
         has_peers=cluster is not None,
         cluster_version=lambda: 0 if cluster is None else cluster.members.cluster_version,
+        is_reported_failed=FailedDisks(machine, clock).has_device,
     )
     service_settings = _service_settings(settings, directory, clock.wall_ms())
     lease = ReadLease(None if row_versions is None else row_versions.lease)

@@ -208,9 +208,10 @@ class BlobLocator:
     def accepts_slot(self, number: int, file_id: BlobId) -> bool:
         """See `SlotDevices.accepts_slot`."""
         classes = self._table.devices[self._table.spread.ranked(file_id)[0]].storage_classes
-        return self._table.devices[number].storage_classes == classes and self._space.has_space(
-            number, file_id
-        )
+        if self._table.devices[number].storage_classes != classes:
+            return False
+        with self._table.waiting_for(number, writes=False):
+            return self._space.has_space(number, file_id)
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that hold a blob, whether intact or damaged, except old devices."""
@@ -221,7 +222,8 @@ class BlobLocator:
 
     def _holds(self, number: int, blob_id: BlobId) -> bool:
         try:
-            self._table.devices[number].blobs.open(blob_id).close()
+            with self._table.waiting_for(number, writes=False):
+                self._table.devices[number].blobs.open(blob_id).close()
         except (FileNotFoundError, DeviceError):
             return False
         except OperatingError:

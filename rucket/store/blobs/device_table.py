@@ -11,8 +11,9 @@ and the other devices are not affected. `rucket.devices.recovery` puts the devic
 from __future__ import annotations
 
 import itertools
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.errors import (
     DeviceError,
@@ -33,6 +34,22 @@ if TYPE_CHECKING:
 STALL_S_MAX: Final = 2.0
 """New blobs avoid a device that has been unresponsive for this long, if another is available."""
 
+_NOT_RECORDED: Final = nullcontext()
+
+
+class WaitRecorder(Protocol):
+    """See `rucket.runtime.device_waits.DeviceWaits.waiting_for`."""
+
+    def __call__(self, number: int, *, writes: bool) -> AbstractContextManager[None]:
+        """Records a call to a device."""
+        ...
+
+
+def ignore_wait(number: int, *, writes: bool) -> AbstractContextManager[None]:
+    """The `WaitRecorder` of a store whose stalls are not measured."""
+    del number, writes
+    return _NOT_RECORDED
+
 
 class DeviceTable:
     """The devices of a node and their health, as one process sees them.
@@ -49,13 +66,15 @@ class DeviceTable:
         disk: Disk,
         flags: DeviceFlags,
         stalled_s: Callable[[int], float],
+        waiting_for: WaitRecorder = ignore_wait,
     ) -> None:
+        self.waiting_for = waiting_for
         self.devices = {device.number: device for device in devices}
         self.spread = _spread_over(devices)
         self.flags = flags
         self.flagged: frozenset[int] = frozenset()
         self._disk = disk
-        self._stalled_s = stalled_s
+        self.stalled_s = stalled_s
 
     def device_returned(self, number: int, capacity_bytes: int, disks: Mapping[str, str]) -> None:
         """Records the size of a device that has come back, and the current disk key by path.
@@ -105,7 +124,7 @@ class DeviceTable:
 
     def is_unresponsive(self, number: int) -> bool:
         """Returns whether I/O on a device has stalled. Does not block."""
-        return self._stalled_s(number) >= STALL_S_MAX
+        return self.stalled_s(number) >= STALL_S_MAX
 
     def refuses_writes(self, number: int) -> bool:
         """Returns whether a device refuses new blobs, regardless of its free space."""

@@ -76,8 +76,27 @@ class DeviceWriter(BlobWriter):
         self._writer.abort()
 
 
-class SlotWriter(DeviceWriter):
-    """A `DeviceWriter` that holds the claim on its slot's disk."""
+class ReplicaWriter(DeviceWriter):
+    """A `DeviceWriter` that may run on the threads of another device, and so records its waits."""
+
+    @override
+    def write(self, data: Buffer) -> None:
+        with self._table.waiting_for(self._number, writes=True):
+            super().write(data)
+
+    @override
+    def finish(self) -> BlobId:
+        with self._table.waiting_for(self._number, writes=True):
+            return super().finish()
+
+    @override
+    def abort(self) -> None:
+        with self._table.waiting_for(self._number, writes=False):
+            super().abort()
+
+
+class SlotWriter(ReplicaWriter):
+    """A `ReplicaWriter` that holds the claim on its slot's disk."""
 
     def __init__(
         self,

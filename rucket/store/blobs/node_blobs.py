@@ -47,8 +47,8 @@ from rucket.store.blobs.blob_locator import BlobLocator
 from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_space import DeviceSpace
-from rucket.store.blobs.device_table import DeviceTable
-from rucket.store.blobs.device_writers import DeviceWriter, SlotWriter, no_free_disk
+from rucket.store.blobs.device_table import DeviceTable, WaitRecorder, ignore_wait
+from rucket.store.blobs.device_writers import DeviceWriter, ReplicaWriter, SlotWriter, no_free_disk
 from rucket.store.blobs.failover_readers import UNREADABLE, FailoverReader, FragmentFailoverReader
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.node_listing import NodeListing
@@ -82,6 +82,7 @@ class NodeBlobs(Blobs):
             been drained, or a replica has been stored on a device other than the one encoded in its
             ID.
         stalled_s: Returns how long a device has made no progress on this process's pending I/O.
+        waiting_for: Reports the calls of fragment writers to the source of `stalled_s`.
         has_replicas: Whether the node may store replicas, which can be on any device.
         cluster_version: Returns the active cluster version without blocking.
         opens_fragments: Whether `open` returns this node's fragment of an erasure-coded blob. This
@@ -102,6 +103,7 @@ class NodeBlobs(Blobs):
         *,
         has_relocated_blobs: bool = False,
         stalled_s: Callable[[int], float] = lambda _: 0.0,
+        waiting_for: WaitRecorder = ignore_wait,
         has_replicas: bool = False,
         cluster_version: Callable[[], int] = lambda: 0,
         opens_fragments: bool = True,
@@ -112,7 +114,7 @@ class NodeBlobs(Blobs):
         self._has_replicas = has_replicas
         self._has_relocated_blobs = has_relocated_blobs
         self._random = random
-        self._table = DeviceTable(devices, disk, flags, stalled_s)
+        self._table = DeviceTable(devices, disk, flags, stalled_s, waiting_for)
         self._space = DeviceSpace(self._table, disk, random, clock)
         self._locator = BlobLocator(
             self._table,
@@ -124,6 +126,7 @@ class NodeBlobs(Blobs):
         self._listing = NodeListing(self._table)
         # Forwarding methods would add calls to every request.
         self.shared_devices = self._table.shared_devices
+        self.stalled_s = self._table.stalled_s
         self.return_count = self._table.return_count
         self.accepts_replicas = self._table.accepts_replicas
         self.lost_devices = self._table.lost_devices
@@ -312,7 +315,7 @@ class NodeBlobs(Blobs):
         number, writer = self._write_to_replica_device(
             blob_id, size_bytes or 0, lambda blobs: blobs.create_replica(blob_id, size_bytes)
         )
-        return DeviceWriter(self._table, self._space, number, writer)
+        return ReplicaWriter(self._table, self._space, number, writer)
 
     def _create_slot(
         self, file_id: BlobId, size_bytes: int, create: Callable[[AdoptingBlobs], BlobWriter]
@@ -381,7 +384,8 @@ class NodeBlobs(Blobs):
                 continue
             self._space.record_replica(number, size_bytes)
             try:
-                return number, write(device.blobs)
+                with self._table.waiting_for(number, writes=True):
+                    return number, write(device.blobs)
             except (StorageFullError, FilePermissionError) as error:
                 refusal = refusal or error
             except (DeviceError, FileNotFoundError) as error:

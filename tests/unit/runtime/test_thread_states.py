@@ -48,7 +48,7 @@ def test_only_a_wait_for_io_counts_as_a_stalled_device(waits_for_io, monkeypatch
 
             def is_judged_correctly() -> bool:
                 nonlocal now_s
-                pool._responded_s = pool._inspected_s = 0.0
+                pool._clock = worker_threads.StallClock()
                 now_s = 103.0
                 return pool.stalled_s == (3 if waits_for_io else 0)
 

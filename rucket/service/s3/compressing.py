@@ -92,8 +92,8 @@ def wants_compression(
 ) -> bool:
     """Returns whether new data of an object is to be compressed.
 
-    Data with SSE-C or SSE-KMS never is. Replication and restores need the uncompressed ciphertext,
-    and they lack the key to produce it.
+    Data with SSE-C or SSE-KMS never is. Replication needs the uncompressed ciphertext, and lacks
+    the key to produce it.
 
     Args:
         encryption: The object's encryption record.
@@ -279,11 +279,15 @@ class CompressingSink:
         needs_sizes = factor(size_bytes) < factor(None)
         limit_bytes = CODED_HELD_BYTES_MAX if needs_sizes else HELD_BYTES_MAX
         sink = cls(context, storage_class, payload, sealer, needs_sizes=needs_sizes)
-        for held_bytes in (limit_bytes, limit_bytes // 4):
+        memory = context.upload_memory
+        for held_bytes, acquire in (
+            (limit_bytes, memory.acquire_spare),
+            (limit_bytes // 4, memory.acquire),
+        ):
             # One frame can exceed the limit, and one more can be incomplete.
             reserved_bytes = held_bytes + 2 * FRAME_SIZE_BYTES
             reserved_bytes = min(reserved_bytes, size_bytes or reserved_bytes)
-            if context.upload_memory.acquire(reserved_bytes):
+            if acquire(reserved_bytes):
                 sink.reserved_bytes, sink._held_bytes_max = reserved_bytes, held_bytes
                 return sink
         return None
@@ -372,7 +376,8 @@ class CompressingSink:
                 return
             self.extents.append(self._compressed.finish())
             self._compressed = None
-        self._held.append((frame, plain_bytes))
+        # The library allocates the size of the plaintext for a frame, and only a copy frees it.
+        self._held.append((bytes(memoryview(frame)), plain_bytes))
         self._held_bytes += len(frame)
         if self._held_bytes > self._held_bytes_max or len(self.extents) + 1 == EXTENTS_PER_BODY_MAX:
             self._store_held()

@@ -5,7 +5,9 @@ from __future__ import annotations
 import functools
 import hashlib
 import random
+import tracemalloc
 from dataclasses import replace
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -222,6 +224,33 @@ def test_a_small_range_reads_only_its_frame():
 
     assert world.run(read(world, "key", ByteSpan(3 * MIB, 10))) == data[3 * MIB : 3 * MIB + 10]
     assert world.blobs.bytes_read < 0.6 * FRAME_SIZE_BYTES
+
+
+def _start_sink(world, size_bytes):
+    payload = SimpleNamespace(size_bytes=size_bytes)
+    return compressing.CompressingSink.start(world.gateway, "STANDARD", payload, None, bytes(MIB))
+
+
+def test_the_memory_of_an_upload_does_not_grow_with_its_compression_ratio():
+    sink, zeros = _start_sink(new_world(), 1024 * MIB), bytearray(MIB)
+    tracemalloc.start()
+    try:
+        before_bytes, _ = tracemalloc.get_traced_memory()
+        for _ in range(64):
+            sink.write(zeros, is_last=False)
+        after_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert after_bytes - before_bytes < sink.reserved_bytes
+
+
+def test_many_erasure_coded_uploads_are_compressed_and_leave_memory_for_other_requests():
+    world = new_world()
+    world.blobs.space_factor = lambda size: 1.5 if size else 3.0
+
+    assert all(_start_sink(world, 64 * MIB) for _ in range(40))
+    assert world.gateway.upload_memory.acquire(16 * MIB)
 
 
 def test_a_body_is_stored_as_it_is_without_upload_memory():

@@ -1,8 +1,8 @@
 """Reproduces the bytes that a compressed extent would contain without compression.
 
-Regions and restores exchange only those bytes, so a peer needs no support for compression. For an
-SSE-S3 object, they are the chunks of the object's own stream. Encrypting them again is safe,
-because the plaintext has just been authenticated, so a nonce always meets the same bytes.
+Regions exchange only those bytes, so a peer needs no support for compression. For an SSE-S3 object,
+they are the chunks of the object's own stream. Encrypting them again is safe, because the plaintext
+has just been authenticated, so a nonce always meets the same bytes.
 """
 
 from __future__ import annotations

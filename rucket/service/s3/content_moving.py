@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.model.records import BucketInfo, VersionName
-    from rucket.ports.blobs import BlobReader, Blobs, BlobWriter
+    from rucket.ports.blobs import Blobs, BlobWriter, ReadableBlobs, VerifiedBytes
     from rucket.service.context import ServiceContext
 
 UNCOMMITTED_S_MAX: Final = 10 * 60.0
@@ -118,11 +118,13 @@ async def copy_extent(
     storage_class: str,
     pause_after: Callable[[int], float] = lambda _: 0.0,
     device: int | None = None,
+    *,
+    source: ReadableBlobs | None = None,
 ) -> Extent:
     """Copies an extent into a new, uncommitted blob.
 
     After each piece, the copy sleeps for the time that `pause_after` returns for the piece's size.
-    `device` is passed to `Blobs.create`.
+    `device` is passed to `Blobs.create`. `source` holds the extent if this store does not.
 
     Raises:
         FileNotFoundError: The source blob no longer exists.
@@ -130,7 +132,9 @@ async def copy_extent(
             could not be written.
     """
     begun_hlc = applied_hlc(context)
-    copy = _ExtentCopy(context.blobs, extent, storage_class, device)
+    copy = _ExtentCopy(
+        context.blobs if source is None else source, context.blobs, extent, storage_class, device
+    )
     work: BlockingWork[int] | None = None
     try:
         while copy.blob_id is None:
@@ -139,7 +143,7 @@ async def copy_extent(
             await context.tasks.sleep(pause_after(size_bytes))
     except BaseException as error:
         context.tasks.spawn(_abort_copy(context, copy, work), "abort copy")
-        if isinstance(error, FileNotFoundError | CorruptionError):
+        if source is None and isinstance(error, FileNotFoundError | CorruptionError):
             report_unreadable(context, Content(extents=(extent,)))
         raise
     context.new_blobs.add(copy.blob_id, begun_hlc)
@@ -164,14 +168,20 @@ class _ExtentCopy:
     """
 
     def __init__(
-        self, blobs: Blobs, extent: Extent, storage_class: str, device: int | None
+        self,
+        source: ReadableBlobs,
+        blobs: Blobs,
+        extent: Extent,
+        storage_class: str,
+        device: int | None,
     ) -> None:
         self.blob_id: BlobId | None = None
         self._device = device
+        self._source = source
         self._blobs = blobs
         self._extent = extent
         self._storage_class = storage_class
-        self._reader: BlobReader | None = None
+        self._reader: VerifiedBytes | None = None
         self._writer: BlobWriter | None = None
         self._copied_bytes = 0
 
@@ -179,7 +189,7 @@ class _ExtentCopy:
         """Copies the next piece and returns its size. The last piece also finishes the blob."""
         extent = self._extent
         if self._reader is None:
-            self._reader = self._blobs.open(BlobId(extent.blob_id))
+            self._reader = self._source.open(BlobId(extent.blob_id))
         if self._writer is None:
             self._writer = self._blobs.create(self._storage_class, extent.size_bytes, self._device)
         size_bytes = min(_PIECE_SIZE_BYTES, extent.size_bytes - self._copied_bytes)

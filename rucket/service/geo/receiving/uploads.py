@@ -30,6 +30,7 @@ from rucket.state.rules.encryption_rules import INACTIVE_KEY
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import UploadRequest
+    from rucket.model.records import Content
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
@@ -106,6 +107,13 @@ async def store_piece(
         compresses=template.user_metadata == _COMPRESSED,
     )
     part = Part(0, len(data), "", stream_id=stream_id)
+    return await commit_piece(context, name, upload_id, number, part, content)
+
+
+async def commit_piece(
+    context: ServiceContext, name: str, upload_id: bytes, number: int, part: Part, content: Content
+) -> bool:
+    """Adds a piece whose blobs are new and durable. Returns False if the transfer has ended."""
     commit_id = new_commit_id(context)
     command = PutPart(commit_id, TRANSFERS_ID, name, upload_id, number, part, content)
     return isinstance(await commit_new_blobs(context, command, content), Committed)

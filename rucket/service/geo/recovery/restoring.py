@@ -2,7 +2,8 @@
 
 The backup acts as another region in a full sync, and the cluster stores the data through its normal
 write path. The data therefore follows the new cluster's placement, while versions, dates, locks and
-settings are preserved.
+settings are preserved. Compressed extents are copied as stored, so they need no more space than
+before.
 
 ::
 
@@ -22,7 +23,7 @@ from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
 )
-from rucket.model.feature_versions import SET_ASIDE_VERSION
+from rucket.model.feature_versions import COMPRESSION_VERSION, SET_ASIDE_VERSION
 from rucket.model.messages.region_messages import (
     Result,
     SentAccessKey,
@@ -31,7 +32,7 @@ from rucket.model.messages.region_messages import (
     SentVersion,
     UploadRequest,
 )
-from rucket.model.records import Record
+from rucket.model.records import Content, Part, Record
 from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
@@ -41,16 +42,18 @@ from rucket.service.geo.membership.rejoining import record_origin
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.receiving.incoming import IncomingChanges, upload_name
-from rucket.service.geo.receiving.uploads import open_upload, store_piece
+from rucket.service.geo.receiving.uploads import commit_piece, open_upload, store_piece
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.geo.sending.piece_sending import layout_of, pieces_of
 from rucket.service.notifications.set_aside import restore_set_aside
+from rucket.service.s3.content_moving import copy_extent
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
     EndStream,
     JoinRegions,
 )
+from rucket.state.compression_totals import compression_totals
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.notes import Note, packed
 from rucket.state.regions.restore_notes import JOINED_AS
@@ -193,7 +196,7 @@ class Restore:
         return new_commit_id(self._context)
 
     async def _await_cluster_version(self) -> None:
-        """Waits until the cluster can store the backup's entities.
+        """Waits until the cluster can store the backup's entities and data.
 
         A new cluster takes a moment to reach the required cluster version.
         """
@@ -201,6 +204,8 @@ class Restore:
         needed = await context.tasks.run_blocking(self._source.index.read, required_cluster_version)
         if await context.tasks.run_blocking(self._source.index.read, totals_by_target):
             needed = max(needed, SET_ASIDE_VERSION)
+        if any(await context.tasks.run_blocking(self._source.index.read, compression_totals)):
+            needed = max(needed, COMPRESSION_VERSION)
         deadline_s = context.clock.monotonic_s() + _VERSION_WAIT_S
         while (version := context.index.read(cluster_version)) < needed:
             if context.clock.monotonic_s() >= deadline_s:
@@ -269,7 +274,7 @@ class Restore:
                 if not isinstance(error, CorruptionError):
                     raise error  # The next run can restore the version, given its master key.
                 self._record_skipped(version)
-            small = [index for index in range(len(outgoing.contents)) if outgoing.is_small(index)]
+            small = [each for each in range(len(outgoing.contents)) if _is_small(outgoing, each)]
             sent = await self._attach_data(outgoing, small)
             await self._apply(msgspec.structs.replace(outgoing.batch, changes=tuple(sent)))
             large = [
@@ -327,19 +332,29 @@ class Restore:
             return
         name = upload_name(sent.metadata)
         layout = layout_of(sent.metadata, version.content)
-        request = UploadRequest(
-            name, sent.metadata, layout=layout, is_compressed=sent.is_compressed
-        )
-        state = await open_upload(context, request)
+        pieces = pieces_of(version.content, metadata=sent.metadata)
+        will_encrypt = sent.metadata.encryption is None and context.encryption.is_enabled
+        if copies_extents := sent.is_compressed and not will_encrypt:
+            layout += " as stored"  # The first piece of a compressed extent stands for all of it.
+            pieces = (each for each in pieces if each.compressed is None or not each.offset)
+        state = await open_upload(context, UploadRequest(name, sent.metadata, layout=layout))
         received = frozenset(state.numbers)
-        missing = [
-            (number, piece)
-            for number, piece in enumerate(pieces_of(version.content, metadata=sent.metadata), 1)
-            if number not in received
-        ]
+        missing = [each for each in enumerate(pieces, 1) if each[0] not in received]
 
         async def restore_piece(numbered: tuple[int, Piece]) -> None:
             number, piece = numbered
+            if copies_extents and piece.compressed is not None:
+                extent, storage_class = piece.compressed.extent, sent.metadata.storage_class
+                async with self._window.transfer(extent.size_bytes):
+                    copy = await copy_extent(
+                        context, extent, storage_class, source=self._source.blobs
+                    )
+                    part, content = (
+                        Part(0, extent.original_size_bytes, ""),
+                        Content(extents=(copy,)),
+                    )
+                    await commit_piece(context, name, state.upload_id, number, part, content)
+                return
             async with self._window.transfer(piece.size_bytes):
                 data = await context.tasks.run_blocking(self._changes.read_range, *piece)
                 await store_piece(context, name, state.upload_id, number, data)
@@ -395,6 +410,14 @@ class Restore:
                 report.access_key_count += 1
             case _:
                 pass
+
+
+def _is_small(outgoing: OutgoingBatch, index: int) -> bool:
+    """Returns whether a version is sent in its batch, where ciphertext cannot stay compressed."""
+    sent = outgoing.batch.changes[index]
+    if isinstance(sent, SentVersion) and sent.is_compressed and sent.metadata.encryption:
+        return False
+    return outgoing.is_small(index)
 
 
 def _name_of(batch: Batch, change: SentChange) -> str:

@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule, placement_nodes
 from rucket.cluster.slots import LocalSlot, PeerSlot, name_slots, node_of
+from rucket.model.device_numbers import classes_by_number
 from rucket.model.records import NodeState
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.placement import UNKNOWN_CLASSES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -65,6 +67,8 @@ class Members:
         is_rebalancing_enabled: Whether fully redundant blobs are moved to their assigned holders.
         cluster_version: The active cluster version, which determines the requests that all peers
             support. The value may lag behind the index.
+        reported_classes: See `ReportedClasses`. This list is updated in place, so callers may keep
+            it.
     """
 
     def __init__(
@@ -80,6 +84,7 @@ class Members:
         self.full_map = self.map
         self.is_rebalancing_enabled = True
         self.cluster_version = OLDEST_CLUSTER_VERSION
+        self.reported_classes = list(UNKNOWN_CLASSES)
         self._subscribers: list[deque[ClusterMap]] = []
         self._connect = connect
         self._initial_policy = Policy(rule)
@@ -114,6 +119,12 @@ class Members:
         self._nodes, self._by_name = known, by_name
         self.peers = tuple(by_name.values())
         self._record_leaving(known)
+        classes = classes_by_number(known.values())
+        self.reported_classes[:] = (
+            [classes.get(number) for number in range(len(UNKNOWN_CLASSES))]
+            if any(classes.values())
+            else UNKNOWN_CLASSES
+        )
         self.full_map = ClusterMap(placement_nodes(known.values(), include_out=True), policy)
         cluster_map = ClusterMap(placement_nodes(known.values()), policy)
         if cluster_map != self.map:

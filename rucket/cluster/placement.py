@@ -425,7 +425,9 @@ def placement_nodes(
     The fields that do not affect a `ClusterMap` are reset.
     """
     return [
-        msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0, writable_disk_count=1)
+        msgspec.structs.replace(
+            node, is_out=False, maintenance_until_ms=0, writable_disk_count=1, devices=()
+        )
         for node in nodes
         if include_out or not node.is_out
     ]

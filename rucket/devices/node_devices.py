@@ -20,6 +20,7 @@ from rucket.datadir.disk_adoption import remove_confirmation
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
 from rucket.devices.identity_check import IdentityCheck
+from rucket.devices.numbering import DeviceNumbering
 from rucket.devices.previous_node import ClusterMember, PreviousNode, find_previous_node
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
@@ -62,6 +63,7 @@ from rucket.store.blobs.ownership import BlobOwnership
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts
+from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
 from rucket.store.blobs.quarantine_drain import QuarantineDrain
 from rucket.store.blobs.rescue import DeviceRescue
@@ -76,6 +78,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.runtime.asyncio_tasks import AsyncioTasks
     from rucket.store.blobs.hidden_fragments import IsCounted
+    from rucket.store.blobs.placement import ReportedClasses
     from rucket.store.blobs.rescue import BlobsByPrefix
     from rucket.store.sync_strategy import SyncStrategy
 
@@ -158,7 +161,10 @@ def prepare_node_devices(
             )
     node = device_owner(identity.node_id, host)
     draining = [str(device.path) for device in storage.devices if device.draining]
-    prepare_devices(disk, directory.devices, node, paths, random, draining)
+    may_number = (
+        (lambda _path, _number: True) if member is None else DeviceNumbering(storage).allows
+    )
+    prepare_devices(disk, directory.devices, node, paths, random, draining, may_number)
     if member is not None:
         with suppress(StorageFullError):
             BlobOwnership(disk, directory.devices.flags, random).prepare()
@@ -507,6 +513,7 @@ def open_node_devices(
     opens_fragments: bool = False,
     reads_all_headers: bool = False,
     flags: DeviceFlags | None = None,
+    reported_classes: ReportedClasses = UNKNOWN_CLASSES,
     is_reported_failed: Callable[[str], bool] = lambda _: False,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
@@ -645,6 +652,7 @@ def open_node_devices(
         cluster_version=cluster_version,
         opens_fragments=has_peers or opens_fragments,
         explain_missing=explain_missing,
+        reported_classes=reported_classes,
     )
     quarantines = {
         number: FileQuarantine(by_number[number].packed.disk, by_number[number], path)

@@ -77,6 +77,7 @@ SLOTS_VERSION: Final = 8  # A node may hold several fragments of a blob, each on
 ABAC_VERSION: Final = 9  # All nodes obey a bucket's ABAC switch.
 CHECKED_SETTINGS_VERSION: Final = 9  # A bucket's new document carries the documents that it saw.
 COMPRESSION_VERSION: Final = 9  # All nodes read compressed objects.
+DEVICE_CLASSES_VERSION: Final = 9  # A node's row has the numbers and classes of its devices.
 GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regions.
 KEPT_RETRIES_VERSION: Final = 9  # A failed attempt does not postpone a requested event retry.
 TENANT_LIMITS_VERSION: Final = 9  # Rate limits and the quotas of accounts are enforced.

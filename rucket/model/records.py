@@ -481,6 +481,19 @@ class NodeState(enum.IntEnum):
     GONE = 2
 
 
+class NodeDevice(Record, frozen=True):
+    """A device of a cluster node. See `rucket.model.device_numbers`.
+
+    Attributes:
+        storage_classes: the sorted classes to which the device is dedicated, if any.
+        is_active: whether the device is configured to receive new blobs.
+    """
+
+    number: Annotated[int, msgspec.Meta(ge=0, le=255)]
+    storage_classes: tuple[str, ...]
+    is_active: bool
+
+
 class ClusterNode(Record, frozen=True):
     """A node of a multi-node cluster.
 
@@ -497,6 +510,7 @@ class ClusterNode(Record, frozen=True):
         disk_count: the number of independent disks that store the node's blobs, including failed
             disks. Nodes report both counts starting with cluster version 8.
         writable_disk_count: how many of those disks currently accept new fragments.
+        devices: the node's current and former devices, starting with cluster version 9.
     """
 
     name: str
@@ -510,6 +524,7 @@ class ClusterNode(Record, frozen=True):
     has_joined: bool = False
     disk_count: int = 1
     writable_disk_count: int = 1
+    devices: tuple[NodeDevice, ...] = ()
 
 
 class PlacementChoice(Record, frozen=True):

@@ -142,7 +142,7 @@ class Problem(msgspec.Struct, frozen=True):
     """A condition that needs an operator.
 
     Attributes:
-        name: the name of the corresponding Prometheus alert.
+        name: the name of the corresponding Prometheus alert, if there is one.
         is_confirmed: whether the condition has lasted long enough for that alert to fire.
         summary: identifies the problem. It stays the same for as long as the problem lasts.
         node: the node that the problem concerns, or empty if it concerns the whole region.

@@ -41,6 +41,7 @@ from rucket.model.records import (
     Id,
     Move,
     MultipartUpload,
+    NodeDevice,
     NodeState,
     ObjectMetadata,
     Part,
@@ -484,8 +485,8 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
     """Adds a node to the cluster or updates a node. Fields that are None are left unchanged.
 
     For a removed node, only the state can be changed. When a node registers itself, the command has
-    an address and no state. `is_out` and `maintenance_until_ms` require cluster version 3, and the
-    disk counts require version 8.
+    an address and no state. `is_out` and `maintenance_until_ms` require cluster version 3, the
+    disk counts require version 8, and `devices` requires version 9.
     """
 
     commit_id: Id
@@ -499,6 +500,7 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
     maintenance_until_ms: int | None = None
     disk_count: int | None = None
     writable_disk_count: int | None = None
+    devices: tuple[NodeDevice, ...] | None = None
 
 
 class PauseMoving(Record, frozen=True, tag=22):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import fields, replace
+from itertools import combinations
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.components.host_address import properties_of
@@ -42,6 +43,7 @@ def _layout(
             for bucket in region.buckets
         },
         identities=_identities(region),
+        device_conflict=_device_conflict(region),
     )
     pods = region.kubernetes
     if pods is not None:
@@ -64,6 +66,16 @@ def _layout(
             for node in region.nodes
         },
     )
+
+
+def _device_conflict(region: Region) -> str:
+    """A new node numbers its devices by position, and peers infer the classes from the number."""
+    for node, other_node in combinations(region.nodes, 2):
+        for device, other in zip(node.devices, other_node.devices, strict=False):
+            classes, other_classes = set(device.storage_classes), set(other.storage_classes)
+            if classes != other_classes and classes.isdisjoint(other_classes):
+                return f"{device.path} of {node.name} and {other.path} of {other_node.name}"
+    return ""
 
 
 def _identities(region: Region) -> list[str]:

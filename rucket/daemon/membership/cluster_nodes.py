@@ -16,9 +16,15 @@ from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
 from rucket.config.cluster import add_node_command
 from rucket.daemon.membership.disk_reporter import DiskReporter
 from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
+from rucket.model.device_numbers import with_former_devices
 from rucket.model.encoding.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION, SLOTS_VERSION
+from rucket.model.feature_versions import (
+    DEVICE_CLASSES_VERSION,
+    HOST_DOMAINS_VERSION,
+    JOINING_VERSION,
+    SLOTS_VERSION,
+)
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
 from rucket.ports.tasks import next_change_poll
@@ -35,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.cluster.blobs.surplus_replicas import SurplusReplicaRemover
     from rucket.cluster.placement import Policy
     from rucket.config.cluster import ClusterSettings
-    from rucket.model.records import AgreedPlacement
+    from rucket.model.records import AgreedPlacement, NodeDevice
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import DiskCounts
     from rucket.ports.tasks import Tasks
@@ -138,6 +144,7 @@ async def publish_node_settings(
     cluster: ClusterSettings,
     surplus_remover: SurplusReplicaRemover,
     count_disks: Callable[[], DiskCounts] | None = None,
+    devices: Sequence[NodeDevice] = (),
 ) -> NoReturn:
     """Keeps this node's row in the index consistent with its configuration.
 
@@ -145,6 +152,7 @@ async def publish_node_settings(
 
     Args:
         count_disks: See `ReplicaStore.disk_counts`. None means that the node has a single disk.
+        devices: The node's current devices.
     """
     name = cluster.node_id
     disks = None if count_disks is None else DiskReporter(context.tasks, context.clock, count_disks)
@@ -208,6 +216,8 @@ async def publish_node_settings(
                 has_reported = disks.has_counted
             if change is None and has_reported and version >= HOST_DOMAINS_VERSION:
                 change = _placement_declaration(choice, nodes[name], placement)
+            if change is None and version >= DEVICE_CLASSES_VERSION:
+                change = _device_report(devices, nodes[name])
             if placement.choice != reported:
                 reported = placement.choice
                 _warn_of_placement_mismatch(choice, reported)
@@ -234,6 +244,15 @@ def wants_disks(setting: FragmentsPer, placement: AgreedPlacement, *, is_new: bo
     if placement.choice is not None:
         return placement.choice.is_per_disk
     return is_new and all(each.is_per_disk for each in placement.by_node.values())
+
+
+def _device_report(
+    current: Sequence[NodeDevice], recorded: ClusterNode
+) -> ChangeClusterNode | None:
+    devices = with_former_devices(current, recorded.devices)
+    if devices == recorded.devices or recorded.state is NodeState.GONE:
+        return None
+    return ChangeClusterNode(b"", recorded.name, devices=devices)
 
 
 def _placement_declaration(

@@ -77,6 +77,7 @@ from rucket.service.upload_memory import TransferMemory, UploadMemory
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
+from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.checkpoints.held_space import release_placeholders_for_start
 from rucket.store.checkpoints.retention import BudgetedLogRetention
@@ -498,6 +499,7 @@ def _build_client(
         has_peers=cluster is not None,
         cluster_version=lambda: 0 if cluster is None else cluster.members.cluster_version,
         is_reported_failed=FailedDisks(machine, clock).has_device,
+        reported_classes=UNKNOWN_CLASSES if cluster is None else cluster.members.reported_classes,
     )
     service_settings = _service_settings(settings, directory, clock.wall_ms())
     lease = ReadLease(None if row_versions is None else row_versions.lease)

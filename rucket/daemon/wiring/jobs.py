@@ -342,6 +342,7 @@ def _cluster_monitors(
         cluster,
         repair.surplus_remover,
         ports.devices.blobs.disk_counts,
+        ports.devices.blobs.device_report(),
     )
     secret_change: list[NamedMonitor] = []
     if len(cluster.secrets) > 1:

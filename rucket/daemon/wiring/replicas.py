@@ -417,7 +417,12 @@ def build_replica_repair(
     )
     repairer = ReplicaRepairer(ports)
     scanned = open_node_devices(
-        directory, settings.storage, has_peers=True, host=resources.host, reads_all_headers=True
+        directory,
+        settings.storage,
+        has_peers=True,
+        host=resources.host,
+        reads_all_headers=True,
+        reported_classes=members.reported_classes,
     )
     surplus_remover = SurplusReplicaRemover(
         SurplusReplicaPorts(

@@ -46,6 +46,7 @@ from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.old_device_copy import OldDeviceCopy
 from rucket.store.blobs.packed.compactor import Compactor
+from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 
 if TYPE_CHECKING:
@@ -142,6 +143,7 @@ def build_scrubber(
         host=resources.host,
         reads_all_headers=True,
         flags=flags,
+        reported_classes=UNKNOWN_CLASSES if members is None else members.reported_classes,
     )
     has_regions = bool(context.settings.other_regions)
     has_several_devices = len(devices.by_number) > 1

@@ -143,7 +143,7 @@ async def get_overview(context: GatewayContext) -> Overview:
     is_cluster = context.cluster is not None
     names = [local_node, *sorted({*peers, *(known if is_cluster else ())} - {local_node})]
     statuses = await query_nodes(context, names, monitoring.status)
-    problems = combine_problems(names, statuses)
+    problems = combine_problems(names, statuses, [*known.values()] if is_cluster else ())
     disks: tuple[MachineDisk, ...] = ()
     if context.machine is not None:
         machine = context.machine.view()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.device_numbers import number_conflicts
 from rucket.observe.problems.problem_rules import (
     LEADER_MISSING,
     NODE_DOWN,
@@ -15,15 +16,30 @@ from rucket.observe.problems.problem_rules import (
 )
 from rucket.observe.problems.problem_watch import describe_duration
 from rucket.observe.problems.runbooks import RUNBOOKS
-from rucket.ports.monitoring import Problem, Severity
+from rucket.ports.monitoring import Problem, Runbook, Severity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rucket.model.device_numbers import NumberConflict
+    from rucket.model.records import ClusterNode
     from rucket.ports.monitoring import NodeStatus
 
 STATUS_AGE_MS_MAX: Final = 60_000
 """The age at which a status becomes stale. Nodes measure their status every 10 seconds."""
+
+_RENUMBERING: Final = Runbook(
+    (
+        "Run `rucket admin device list` on the node to find the path of the device.",
+        (
+            "Add an empty directory with the same `storage_classes` to the node's devices. It can "
+            "be on the same disk, and it gets a number that matches the other nodes."
+        ),
+        "Set `draining = true` for the old device, and restart the node.",
+        "Remove the old device from the settings once it is `drained`.",
+    ),
+    "docs/guides/devices.md#draining-a-device",
+)
 
 
 def is_fresh(status: NodeStatus) -> bool:
@@ -32,12 +48,15 @@ def is_fresh(status: NodeStatus) -> bool:
 
 
 def combine_problems(
-    nodes: Sequence[str], statuses: Mapping[str, NodeStatus | None]
+    nodes: Sequence[str],
+    statuses: Mapping[str, NodeStatus | None],
+    rows: Sequence[ClusterNode] = (),
 ) -> tuple[Problem, ...]:
     """Returns each problem once. Confirmed problems come first, with the critical ones on top.
 
     Args:
         statuses: The reported statuses, by node name. Nodes that did not respond are omitted.
+        rows: The rows of the cluster's current nodes.
     """
     fresh = [each for each in statuses.values() if each is not None and is_fresh(each)]
     reported = [problem for status in fresh for problem in status.problems]
@@ -54,6 +73,7 @@ def combine_problems(
         elif (status := statuses[node]) is not None and not is_fresh(status):
             reported.append(_no_status(node, status))
     reported += _root_key_problems(statuses)
+    reported += map(_number_problem, number_conflicts(rows))
     reported.sort(
         key=lambda each: (
             not each.is_confirmed,
@@ -96,6 +116,27 @@ def _root_key_problems(statuses: Mapping[str, NodeStatus | None]) -> list[Proble
             runbook=RUNBOOKS[ROOT_KEYS_DIFFER],
         )
     ]
+
+
+def _number_problem(conflict: NumberConflict) -> Problem:
+    node, number = conflict.node, conflict.device.number
+    own, other = (
+        " and ".join(classes) or "unlisted classes"
+        for classes in (conflict.device.storage_classes, conflict.other_classes)
+    )
+    return Problem(
+        name="RucketDeviceNumbersDiffer",
+        severity=Severity.WARNING,
+        is_confirmed=True,
+        summary=f"Device {number} of node {node} has other storage classes than on other nodes",
+        description=f"Device {number} stores {own} on {node}, but {other} on "
+        f"{', '.join(conflict.other_nodes)}. Replicas therefore reach devices of the wrong class, "
+        f"where they stay readable. On {node}, add an empty directory with the same "
+        f"storage_classes as a new device, and drain device {number}.",
+        node=node,
+        since_ms=None,
+        runbook=_RENUMBERING,
+    )
 
 
 def _node_down(node: str, since_ms: int | None) -> Problem:

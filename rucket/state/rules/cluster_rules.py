@@ -38,6 +38,7 @@ _MUTABLE_FIELDS: Final = (
     "maintenance_until_ms",
     "disk_count",
     "writable_disk_count",
+    "devices",
 )
 
 NODE_COUNT_MIN: Final = 3

@@ -38,6 +38,7 @@ returns and is configured again, it keeps its previous identity.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import logging
 import posixpath
 from dataclasses import dataclass, replace
@@ -209,6 +210,7 @@ def prepare_devices(
     configured: Sequence[str],
     random: Random,
     draining: Collection[str] = (),
+    may_number: Callable[[str, int], bool] = lambda _path, _number: True,
 ) -> tuple[KnownDevice, ...]:
     """Checks all devices, initializes new devices, and flags devices that fail.
 
@@ -216,6 +218,7 @@ def prepare_devices(
         configured: The device directories. If empty, the default device in the data directory is
             used.
         draining: The directories in `configured` whose blobs are to be moved to other devices.
+        may_number: Returns whether the new device at a path may get a number.
 
     Returns:
         All devices that the node has ever had, ordered by number.
@@ -226,7 +229,7 @@ def prepare_devices(
     """
     flags = DeviceFlags(disk, paths.flags)
     flags.clear_all()
-    return _Preparation(disk, paths, node, random, flags).run(configured, draining)
+    return _Preparation(disk, paths, node, random, flags, may_number).run(configured, draining)
 
 
 def check_devices(
@@ -306,7 +309,9 @@ class _Preparation:
         node: DeviceOwner,
         random: Random,
         flags: DeviceFlags,
+        may_number: Callable[[str, int], bool] = lambda _path, _number: True,
     ) -> None:
+        self._may_number = may_number
         self._disk = disk
         self._paths = paths
         self._node_id = node.node_id
@@ -339,7 +344,9 @@ class _Preparation:
             raise DataDirectoryError(
                 f"all storage devices are unavailable: {names}. Mount them and restart the server"
             )
-        highest = max([0, *self._known]) + sum(not self._gets_number_zero(path) for path in new)
+        highest = max([0, *self._known])
+        for path in itertools.filterfalse(self._gets_number_zero, new):
+            highest = self._number_after(highest, path)
         if highest > DEVICE_NUMBER_MAX:
             raise DataDirectoryError(
                 f"cannot add {new[-1]} as device {highest}, because the highest supported device "
@@ -488,8 +495,12 @@ class _Preparation:
         is_free = first is None or not first.device_id
         return is_free and path == self._paths.default_device
 
+    def _number_after(self, highest: int, path: str) -> int:
+        return next(each for each in itertools.count(highest + 1) if self._may_number(path, each))
+
     def _initialize(self, path: str) -> None:
-        number = 0 if self._gets_number_zero(path) else max([0, *self._known]) + 1
+        highest = max([0, *self._known])
+        number = 0 if self._gets_number_zero(path) else self._number_after(highest, path)
         device_id = self._random.token_bytes(_DEVICE_ID_SIZE_BYTES).hex()
         identity = DeviceIdentity(self._node_id, device_id, number)
         try:

@@ -19,10 +19,11 @@ from rucket.model.errors import (
     DeviceError,
     DeviceUnavailableError,
 )
+from rucket.model.records import NodeDevice
 from rucket.ports.machine import SharedDevice
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
-from rucket.store.blobs.placement import DeviceShare, ReplicaSpread
+from rucket.store.blobs.placement import UNKNOWN_CLASSES, DeviceShare, ReplicaSpread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.store.blobs.blob_device import BlobDevice
     from rucket.store.blobs.device_flags import DeviceFlags
+    from rucket.store.blobs.placement import ReportedClasses
 
 STALL_S_MAX: Final = 2.0
 """New blobs avoid a device that has been unresponsive for this long, if another is available."""
@@ -67,10 +69,12 @@ class DeviceTable:
         flags: DeviceFlags,
         stalled_s: Callable[[int], float],
         waiting_for: WaitRecorder = ignore_wait,
+        reported_classes: ReportedClasses = UNKNOWN_CLASSES,
     ) -> None:
+        self.reported_classes = reported_classes
         self.waiting_for = waiting_for
         self.devices = {device.number: device for device in devices}
-        self.spread = _spread_over(devices)
+        self.spread = _spread_over(devices, reported_classes)
         self.flags = flags
         self.flagged: frozenset[int] = frozenset()
         self._disk = disk
@@ -88,7 +92,7 @@ class DeviceTable:
             for key, each in self.devices.items()
         }
         devices[number] = replace(devices[number], capacity_bytes=capacity_bytes)
-        self.devices, self.spread = devices, _spread_over(devices.values())
+        self.devices, self.spread = devices, _spread_over(devices.values(), self.reported_classes)
         self.flagged -= {number}
 
     def shared_devices(self) -> tuple[SharedDevice, ...]:
@@ -97,6 +101,18 @@ class DeviceTable:
             SharedDevice(each.number, each.path, each.weight * each.capacity_bytes)
             for each in self.devices.values()
             if not each.is_draining
+        )
+
+    def device_report(self) -> tuple[NodeDevice, ...]:
+        """Returns the devices for the node's row. Does not block."""
+        return tuple(
+            NodeDevice(
+                each.number,
+                tuple(sorted(each.storage_classes)),
+                is_active=bool(each.weight) and not each.is_draining,
+            )
+            for each in self.devices.values()
+            if not each.is_old
         )
 
     def return_count(self) -> int:
@@ -198,7 +214,7 @@ class DeviceTable:
         return unavailable
 
 
-def _spread_over(devices: Iterable[BlobDevice]) -> ReplicaSpread:
+def _spread_over(devices: Iterable[BlobDevice], reported: ReportedClasses) -> ReplicaSpread:
     return ReplicaSpread(
         [
             DeviceShare(
@@ -207,5 +223,6 @@ def _spread_over(devices: Iterable[BlobDevice]) -> ReplicaSpread:
                 each.storage_classes,
             )
             for each in devices
-        ]
+        ],
+        reported,
     )

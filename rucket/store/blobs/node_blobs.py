@@ -54,7 +54,7 @@ from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.node_listing import NodeListing
 from rucket.store.blobs.ownership import BlobOwnership
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
-from rucket.store.blobs.placement import choose_device
+from rucket.store.blobs.placement import UNKNOWN_CLASSES, choose_device
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
     from rucket.store.blobs.blob_device import AdoptingBlobs, BlobDevice
     from rucket.store.blobs.device_flags import DeviceFlags
+    from rucket.store.blobs.placement import ReportedClasses
 
 T = TypeVar("T")
 
@@ -108,13 +109,14 @@ class NodeBlobs(Blobs):
         cluster_version: Callable[[], int] = lambda: 0,
         opens_fragments: bool = True,
         explain_missing: Callable[[BlobId], None] = lambda _: None,
+        reported_classes: ReportedClasses = UNKNOWN_CLASSES,
     ) -> None:
         self._explain_missing = explain_missing
         self._opens_fragments = opens_fragments
         self._has_replicas = has_replicas
         self._has_relocated_blobs = has_relocated_blobs
         self._random = random
-        self._table = DeviceTable(devices, disk, flags, stalled_s, waiting_for)
+        self._table = DeviceTable(devices, disk, flags, stalled_s, waiting_for, reported_classes)
         self._space = DeviceSpace(self._table, disk, random, clock)
         self._locator = BlobLocator(
             self._table,
@@ -127,6 +129,7 @@ class NodeBlobs(Blobs):
         # Forwarding methods would add calls to every request.
         self.shared_devices = self._table.shared_devices
         self.stalled_s = self._table.stalled_s
+        self.device_report = self._table.device_report
         self.return_count = self._table.return_count
         self.accepts_replicas = self._table.accepts_replicas
         self.lost_devices = self._table.lost_devices
@@ -166,6 +169,8 @@ class NodeBlobs(Blobs):
         the blob to a device that serves a different class.
         """
         number = self._locator.origin_device(blob_id)
+        if number != blob_id[1] and self._table.reported_classes[blob_id[1]] is not None:
+            number = self._table.spread.ranked(blob_id)[0]  # Only other nodes have this number.
         device = self._table.devices.get(number)
         return (
             device is not None

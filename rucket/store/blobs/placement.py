@@ -8,21 +8,29 @@ need no coordination.
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.algorithms.method_cache import cache_method
+from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rucket.ports.random import Random
 
 SPACE_MARGIN_BYTES: Final = 2 * 1024 * 1024
 """Free space required in addition to the blob, for checksums, directories and other writes."""
+
+ReportedClasses = Sequence[tuple[str, ...] | None]
+"""The storage classes that the cluster's nodes have reported, indexed by device number.
+
+An entry is None if no node has reported the number, or if the cluster has no dedicated devices.
+"""
+
+UNKNOWN_CLASSES: Final[ReportedClasses] = (None,) * (DEVICE_NUMBER_MAX + 1)
 
 _CACHED_RANKINGS_MAX: Final = 4096
 
@@ -87,19 +95,29 @@ class ReplicaSpread:
     the same relative order. All blobs of a segment have the same ranking, so they share a mirror.
     """
 
-    def __init__(self, devices: Sequence[DeviceShare]) -> None:
+    def __init__(
+        self, devices: Sequence[DeviceShare], reported: ReportedClasses = UNKNOWN_CLASSES
+    ) -> None:
         self._devices = devices
+        self._reported = reported
         self._classes = {device.number: device.storage_classes for device in devices}
+        self._active = {device.number: device.storage_classes for device in devices if device.share}
         self._ranked = cache_method(self._rank, CACHE_SCALE.of(_CACHED_RANKINGS_MAX))
 
     def ranked(self, blob_id: bytes) -> Sequence[int]:
         """Returns the numbers of all devices, starting with the device that should hold a blob."""
-        return self._ranked(blob_id[:PREFIX_SIZE_BYTES])
+        return self._ranked(blob_id[:PREFIX_SIZE_BYTES], self._reported[blob_id[1]])
 
-    def _rank(self, prefix: bytes) -> Sequence[int]:
-        # A replica does not carry its storage class. If the nodes are configured alike, the local
-        # device with the number in the ID serves the same classes as the blob's first device.
-        preferred_classes = self._classes.get(prefix[1], frozenset())
+    def _rank(self, prefix: bytes, reported: tuple[str, ...] | None) -> Sequence[int]:
+        # The device number in the ID stands for the blob's classes (`rucket.model.device_numbers`).
+        if reported is None or prefix[1] in self._active:
+            preferred_classes = self._classes.get(prefix[1], frozenset())
+        else:
+            preferred_classes = max(
+                (each for each in self._active.values() if not each.isdisjoint(reported)),
+                key=lambda each: (len(each.intersection(reported)), -len(each)),
+                default=frozenset(),
+            )
 
         def order(device: DeviceShare) -> tuple[bool, bool, bool, float]:
             digest = blake2b(prefix + bytes([device.number]), digest_size=6).digest()

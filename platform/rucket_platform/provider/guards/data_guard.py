@@ -65,7 +65,11 @@ class DataGuard:
         added = [region for region in after if region not in remaining]
         if after and not remaining:
             self._check_replacement(before)
-        refusals = []
+        refusals = [
+            _device_order_refusal(new)
+            for new in added
+            if new.device_conflict and not DeployedRegion(new, self._releases).exists
+        ]
         for old in before:
             deployed = DeployedRegion(old, self._releases)
             try:
@@ -279,6 +283,15 @@ def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRe
         )
     if old.name not in lost_regions():
         raise _refusal(old, rows.MEMBERSHIP, discard_data_advice([old.name]))
+
+
+def _device_order_refusal(new: RegionLayout) -> str:
+    return (
+        f"In the new region {new.name}, the devices {new.device_conflict} have the same position "
+        "but different `storage_classes`, so replicas would reach devices of the wrong class. "
+        "List the devices in the same order of classes on all nodes. You can append further "
+        "devices in any order after the first `up`."
+    )
 
 
 def _stack_rename_refusal(old: RegionLayout) -> str:

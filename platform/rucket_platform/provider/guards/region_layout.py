@@ -45,6 +45,8 @@ class RegionLayout:
         buckets: For each declared bucket, whether removing the declaration deletes the objects.
             A state without a ledger has no other record of the buckets.
         identities: The declared accounts and IAM resources, such as ``groups/ops``, in lower case.
+        device_conflict: Describes devices that would get the same number at the region's first
+            start, although they share no storage class. Empty if there are none.
     """
 
     name: str
@@ -60,6 +62,7 @@ class RegionLayout:
     volumes: dict[str, str] = field(default_factory=dict)
     buckets: dict[str, bool] = field(default_factory=dict)
     identities: list[str] = field(default_factory=list)
+    device_conflict: str = ""
 
     @classmethod
     def from_node(cls, values: Mapping[str, Any]) -> RegionLayout:

@@ -18,6 +18,7 @@ from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirrored_blobs import locate
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.segment_format import record_size_bytes
+from rucket.store.blobs.placement import UNKNOWN_CLASSES
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -50,6 +51,7 @@ class ReplicaNode:
         classes: Mapping[int, str] | None = None,
     ) -> None:
         self.root = root
+        self.reported_classes = list(UNKNOWN_CLASSES)
         self.hung: set[int] = set()
         self.devices: dict[int, DeviceBlobs] = {}
         described = []
@@ -79,6 +81,7 @@ class ReplicaNode:
             has_replicas=True,
             stalled_s=lambda number: 3600.0 * (number in self.hung),
             cluster_version=lambda: version,
+            reported_classes=self.reported_classes,
         )
 
     def close(self) -> None:

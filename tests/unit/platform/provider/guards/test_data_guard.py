@@ -389,3 +389,20 @@ def test_replacing_all_replicating_regions_is_refused_while_their_hosts_are_off(
     before = on_host("127.0.0.3") | {"replicate": True}
 
     assert "removed at once" in _refusal(lambda: deployed.check(before, stack(AP)))
+
+
+def test_devices_of_a_new_region_must_have_the_same_order_of_classes(deployed: Deployed) -> None:
+    def cluster(name: str, *last_devices: Stack) -> Stack:
+        nodes = [
+            {"name": f"{name}-{it}", "port": 1000 * it, "metrics_port": 1000 * it + 1}
+            | {"devices": [{"path": "data"}, *(last_devices if it == 3 else (fast, cold))]}
+            for it in (1, 2, 3)
+        ]
+        return stack({"name": name, "nodes": nodes})
+
+    fast, cold = {"path": "fast"}, {"path": "cold", "storage_classes": ["GLACIER_IR"]}
+
+    with pytest.raises(ResourceRefused, match="the devices fast of us-1 and cold of us-3"):
+        deployed.check(None, cluster("us", cold, fast))
+    deployed.check(None, cluster("us", fast, cold, {"path": "third"}))
+    deployed.check(None, cluster("eu", cold, fast))  # The existing devices keep their numbers.

@@ -812,12 +812,17 @@ class AbandonBlobs(Record, frozen=True, tag=37):
 
 
 class PutEntities(Record, frozen=True, tag=38):
-    """Writes or deletes replicated entities atomically (`rucket.state.regions.entities`)."""
+    """Writes or deletes replicated entities atomically (`rucket.state.regions.entities`).
+
+    `seen` has the stored values from which the writes were derived. The outcome is `Conflicted` if
+    one differs. Older nodes ignore this field, so it is empty before cluster version 9.
+    """
 
     commit_id: Id
     writes: tuple[EntityWrite, ...]
     region: str = ""
     dependencies: Dependencies | None = None
+    seen: tuple[EntityWrite, ...] = ()
 
 
 class MergeEntities(Record, frozen=True, tag=39):

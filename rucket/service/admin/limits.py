@@ -10,6 +10,7 @@ from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.declared_items import declared_removal_message
 from rucket.model.buckets.quotas import LIMIT_MAX, BucketQuota
 from rucket.model.buckets.rate_limits import RATE_LIMITS, RateLimits, rate_limits_of
+from rucket.model.entities import EntityWrite
 from rucket.model.errors import InvalidArgument, InvalidRequest, NoSuchUser
 from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.model.invalid_field import InvalidField
@@ -23,7 +24,7 @@ from rucket.service.s3.buckets import delete_configuration, existing_bucket, put
 from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.quotas import account_usage
-from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix
+from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix, stored_value
 from rucket.state.rows import (
     BUCKET,
     find_user,
@@ -271,16 +272,22 @@ async def change_document(
 
 
 async def put_attribute(
-    context: ServiceContext, kind: EntityKind[T], user_id: str, value: T | None
+    context: ServiceContext,
+    kind: EntityKind[T],
+    user_id: str,
+    value: T | None,
+    replaced: bytes | None = None,
 ) -> None:
     """Stores or removes one of the `LIMIT_KINDS`.
 
     Raises:
         InvalidRequest: The upgrade has not been finalized.
+        OperationAborted: The stored value differs from `replaced`, which is None for no value.
     """
     await await_startup_version(context)
     context.index.read(lambda snapshot: require_version(snapshot, kind.since_version))
-    await commit_writes(context, kind.write(user_id, value))
+    seen = EntityWrite(kind.key(user_id), replaced)
+    await commit_writes(context, kind.write(user_id, value), seen=(seen,))
 
 
 async def _change_attribute(
@@ -290,12 +297,16 @@ async def _change_attribute(
     name: str,
     changed: Callable[[T | None], T | None],
 ) -> None:
-    with context.index.snapshot() as snapshot:
-        holder = find_holder(context.settings, snapshot, scope, name)
-        value = changed(kind.get(snapshot, holder.canonical_id))
-    if value is None:
-        _check_removal(context.settings, kind, holder)
-    await put_attribute(context, kind, holder.canonical_id, value)
+    async def attempt() -> None:
+        with context.index.snapshot() as snapshot:
+            holder = find_holder(context.settings, snapshot, scope, name)
+            stored = stored_value(snapshot, kind.key(holder.canonical_id))
+        value = changed(None if stored is None else kind.codec.decode(stored))
+        if value is None:
+            _check_removal(context.settings, kind, holder)
+        await put_attribute(context, kind, holder.canonical_id, value, stored)
+
+    await retry_if_overtaken(attempt)
 
 
 def _check_removal(settings: ServiceSettings, kind: EntityKind[Any], holder: Holder) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import InvalidRequest, NoSuchEntity, NoSuchUser
+from rucket.model.errors import InvalidRequest, NoSuchEntity, NoSuchUser, OperationAborted
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
@@ -15,6 +15,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.iam import user_facts
 from rucket.state.iam.generations import FORMER_HOLDER
+from rucket.state.outcomes import Conflicted
 from rucket.state.rows import find_user, find_user_name
 
 if TYPE_CHECKING:
@@ -88,11 +89,14 @@ async def record_holder(context: ServiceContext, name: Name, holder_id: str) -> 
     committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
 
 
-async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:
+async def commit_writes(
+    context: ServiceContext, *writes: EntityWrite, seen: tuple[EntityWrite, ...] = ()
+) -> None:
     """Commits writes atomically. A write that changes nothing may only be recorded.
 
     Raises:
         S3Error: A precondition has failed (`rucket.state.iam.preconditions`).
+        OperationAborted: An entity no longer has its value in `seen`. See `PutEntities`.
     """
     require_support(context, writes)
     with context.index.snapshot() as snapshot:
@@ -100,6 +104,11 @@ async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:
     if not writes:
         return
     try:
-        committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
+        outcome = await context.commits.commit(
+            PutEntities(new_commit_id(context), writes, seen=seen)
+        )
+        if isinstance(outcome, Conflicted):
+            raise OperationAborted
+        committed(outcome)
     except NoSuchUser as error:
         raise NoSuchEntity("The user was deleted while the request was in progress.") from error

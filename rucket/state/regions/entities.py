@@ -165,6 +165,12 @@ def find_entity(snapshot: Snapshot, key: EntityKey) -> Entity | None:
     return None if value is None else ENTITY.decode(value)
 
 
+def stored_value(snapshot: Snapshot, key: EntityKey) -> bytes | None:
+    """Returns the encoded value of an entity, or None if it does not exist or was deleted."""
+    entity = find_entity(snapshot, key)
+    return None if entity is None else entity.value
+
+
 def put_entity(transaction: Transaction, entity: Entity) -> None:
     """Stores an entity unconditionally."""
     transaction.put(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))

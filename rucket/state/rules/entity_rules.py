@@ -9,7 +9,7 @@ from rucket.model.errors import InvalidRequest
 from rucket.state.cluster_version import cluster_version
 from rucket.state.entity_kinds import KINDS, VIEWS, is_storable
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.regions.entities import put_entity
+from rucket.state.regions.entities import put_entity, stored_value
 from rucket.state.regions.setting_requests import SETTING_REQUEST
 
 if TYPE_CHECKING:
@@ -32,6 +32,8 @@ def put_entities(command: PutEntities, hlc: int, transaction: Transaction) -> Ou
     """Applies all writes, or none if any is rejected. The last write to an entity wins."""
     if not are_storable(transaction, command.writes):
         return UNSTORABLE
+    if any(stored_value(transaction, each.key) != each.value for each in command.seen):
+        return Conflicted()
     groups = _by_view_and_owner(list({write.key: write for write in command.writes}.values()))
     for view, writes in groups:
         if view is not None and (rejected := view.check(transaction, writes)) is not None:

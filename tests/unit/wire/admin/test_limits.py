@@ -103,7 +103,8 @@ async def test_an_omitted_rate_keeps_its_value_and_null_removes_it(sites):
     assert [value for key, value in view.items() if key.endswith("_per_s")] == [None, 2, 3, None]
 
 
-async def test_concurrent_changes_to_the_rates_of_a_bucket_are_all_kept(sites):
+@pytest.mark.parametrize("subject", ["bucket data", "user alice/app", "account team"])
+async def test_concurrent_changes_to_different_rates_are_all_kept(sites, subject):
     site = (await _store(sites)).site
 
     class Slow:
@@ -113,11 +114,11 @@ async def test_concurrent_changes_to_the_rates_of_a_bucket_are_all_kept(sites):
 
     gateway = replace(site.gateway, commits=Slow())
     await asyncio.gather(
-        limits.change_rate_limits(gateway, "bucket", "data", {_RATE: 1}),
-        limits.change_rate_limits(gateway, "bucket", "data", {"write_bytes_per_s": 2}),
+        limits.change_rate_limits(gateway, *subject.split(), {_RATE: 1}),
+        limits.change_rate_limits(gateway, *subject.split(), {"write_bytes_per_s": 2}),
     )
 
-    view = limits.get_rate_limits(gateway, "bucket", "data")
+    view = limits.get_rate_limits(gateway, *subject.split())
     assert (view.read_requests_per_s, view.write_bytes_per_s) == (1, 2)
 
 

@@ -58,7 +58,7 @@ BUCKET_SETTINGS: Final = {
     COMPRESSION: BucketSetting(versions.COMPRESSION_VERSION, AccessEffect.NONE, (COMPRESSION,)),
     IMPORT: BucketSetting(versions.IMPORTS_VERSION, AccessEffect.NONE),
     NOTIFICATION: BucketSetting(versions.NOTIFICATIONS_VERSION, AccessEffect.NONE),
-    QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE),
+    QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE, (QUOTA,)),
     RATE_LIMITS: BucketSetting(versions.TENANT_LIMITS_VERSION, AccessEffect.NONE, (RATE_LIMITS,)),
     REPLICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
     "encryption": BucketSetting(_ALWAYS, AccessEffect.NONE),

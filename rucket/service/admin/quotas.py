@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
@@ -13,6 +14,7 @@ from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.buckets import existing_bucket, put_configuration
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.buckets.account_quotas import owned_buckets
 from rucket.state.commands import ClearLeftovers
 from rucket.state.quotas import usage_of
@@ -97,9 +99,13 @@ def list_quotas(context: ServiceContext, after: str = "") -> tuple[list[QuotaVie
 
 
 async def set_quota(
-    context: ServiceContext, bucket_name: str, *, max_bytes: int | None, max_objects: int | None
+    context: ServiceContext,
+    bucket_name: str,
+    *,
+    max_bytes: int | UnsetType | None = UNSET,
+    max_objects: int | UnsetType | None = UNSET,
 ) -> QuotaView:
-    """Replaces both limits of a bucket. If both are None, the quota is removed.
+    """Replaces the given limits of a bucket. If both limits are then None, the quota is removed.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
@@ -107,14 +113,22 @@ async def set_quota(
         InvalidRequest: The cluster version does not support quotas.
     """
     for name, limit in (("max_bytes", max_bytes), ("max_objects", max_objects)):
-        if limit is not None and not 0 <= limit <= LIMIT_MAX:
+        if isinstance(limit, int) and not 0 <= limit <= LIMIT_MAX:
             raise InvalidArgument(
                 f"The value {limit} is invalid for {name}. It must be between 0 and {LIMIT_MAX}."
             )
-    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
-    quota = BucketQuota(max_bytes, max_objects)
-    document = None if quota == BucketQuota() else encode_configuration(quota)
-    await put_configuration(context, bucket, QUOTA, document)
+
+    async def attempt() -> None:
+        bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
+        old = quota_of(bucket) or BucketQuota()
+        quota = BucketQuota(
+            old.max_bytes if max_bytes is UNSET else max_bytes,
+            old.max_objects if max_objects is UNSET else max_objects,
+        )
+        document = None if quota == BucketQuota() else encode_configuration(quota)
+        await put_configuration(context, bucket, QUOTA, document)
+
+    await retry_if_overtaken(attempt)
     for _ in range(_COUNTING_STEPS_MAX):
         if not get_quota(context, bucket_name).is_counting:
             break

@@ -47,11 +47,7 @@ async def _quota(context: ServiceContext, request: Request) -> Response:
     limits = decode_document(await request.body(), _Limits)
     if limits == _Limits():
         raise InvalidArgument("Specify max_bytes, max_objects or both.")
-    old = get_quota(context, name)
     view = await set_quota(
-        context,
-        name,
-        max_bytes=old.max_bytes if limits.max_bytes is UNSET else limits.max_bytes,
-        max_objects=old.max_objects if limits.max_objects is UNSET else limits.max_objects,
+        context, name, max_bytes=limits.max_bytes, max_objects=limits.max_objects
     )
     return json_response(view)

@@ -40,12 +40,7 @@ async def _set(call: AdminCall) -> None:
     bucket, payload = _bucket(call, "admin:SetBucketQuota"), call.document(_Quota)
     if payload.rate or payload.requests or payload.quotatype not in ("", "hard"):
         raise InvalidArgument("Rucket supports only hard quotas on the size of a bucket.")
-    await set_quota(
-        call.context,
-        bucket,
-        max_bytes=payload.size or payload.quota or None,
-        max_objects=get_quota(call.context, bucket).max_objects,
-    )
+    await set_quota(call.context, bucket, max_bytes=payload.size or payload.quota or None)
 
 
 async def _get(call: AdminCall) -> object:

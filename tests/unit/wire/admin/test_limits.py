@@ -122,6 +122,22 @@ async def test_concurrent_changes_to_different_rates_are_all_kept(sites, subject
     assert (view.read_requests_per_s, view.write_bytes_per_s) == (1, 2)
 
 
+async def test_concurrent_changes_to_both_limits_of_a_bucket_quota_are_kept(sites):
+    site = (await _store(sites)).site
+
+    class Slow:
+        async def commit(self, command):
+            for _ in range(20):
+                await asyncio.sleep(0)
+            return await site.gateway.commits.commit(command)
+
+    admin, path = _Admin(site, replace(site.gateway, commits=Slow())), "buckets/data/quota"
+    await asyncio.gather(admin.ok("PUT", path, max_bytes=1), admin.ok("PUT", path, max_objects=2))
+
+    view = await admin.ok("GET", path)
+    assert (view["max_bytes"], view["max_objects"]) == (1, 2)
+
+
 @pytest.mark.parametrize(
     ("path", "fields", "message"),
     [

@@ -83,15 +83,17 @@ class CompressedData(msgspec.Struct, frozen=True):
         """Describes a compressed extent of an object that is not encrypted."""
         return cls(extent, extent.original_size_bytes, extent.size_bytes)
 
-    def open(self, blobs: ReadableBlobs, end: int) -> FrameReader:
+    def open(self, blobs: ReadableBlobs, end: int, *, reads_ahead: bool = True) -> FrameReader:
         """Opens the extent for reads that stop at the plaintext offset `end`. This call blocks."""
-        return FrameReader(self, blobs.open(BlobId(self.extent.blob_id)), end)
+        return FrameReader(
+            self, blobs.open(BlobId(self.extent.blob_id)), end, reads_ahead=reads_ahead
+        )
 
-    def open_at(self, blobs: Blobs, end: int) -> FrameReader:
+    def open_at(self, blobs: Blobs, end: int, *, reads_ahead: bool = True) -> FrameReader:
         """Like `open`, but saves a round trip for a small blob on another node."""
         blob_id, size_bytes = BlobId(self.extent.blob_id), self.extent.size_bytes
         if size_bytes > _WHOLE_READ_BYTES_MAX:
-            return self.open(blobs, end)
+            return self.open(blobs, end, reads_ahead=reads_ahead)
         return FrameReader(self, blobs.open_at(blob_id, 0, size_bytes), end)
 
     def read_cached(self, blobs: Blobs, offset: int, size_bytes: int) -> Buffer | None:
@@ -133,12 +135,15 @@ class FrameReader:
         end: The plaintext offset beyond which nothing is read ahead.
     """
 
-    def __init__(self, data: CompressedData, blob: VerifiedBytes, end: int) -> None:
+    def __init__(
+        self, data: CompressedData, blob: VerifiedBytes, end: int, *, reads_ahead: bool = True
+    ) -> None:
         assert data.extent.compression is not None, "the extent is compressed"
         self.size_bytes = data.size_bytes
         self.close = blob.close
         self._data = data
         self._blob = blob
+        self._ahead_bytes = _READ_AHEAD_BYTES if reads_ahead else 0
         self._read: Read = self._read_stored
         if data.decrypting is not None:
             self._read = data.decrypting(self._read_stored)
@@ -195,7 +200,7 @@ class FrameReader:
         size_bytes_max = self._frame_size_bytes + _FRAME_OVERHEAD_BYTES_MAX
         if not start < stop <= min(self._table_offset, start + size_bytes_max):
             raise self._damage(f"the table gives frame {number} the invalid range {start}-{stop}")
-        ahead = min(self._bounds[-1], self._table_offset, start + _READ_AHEAD_BYTES)
+        ahead = min(self._bounds[-1], self._table_offset, start + self._ahead_bytes)
         return self._fetch(start, stop, ahead)
 
     def _read_table(self, number: int) -> None:

@@ -27,7 +27,7 @@ from rucket.model.objects.part_lookup import INDEXED_COUNT_MIN, extent_offsets
 from rucket.ports.disk import Buffer
 from rucket.service.blob_span import BlobSpan
 from rucket.service.blocking_work import BlockingWork, clean_up
-from rucket.service.compressed_extents import CompressedData
+from rucket.service.compressed_extents import FRAME_SIZE_BYTES, CompressedData
 from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import BlobReader, Blobs
     from rucket.ports.tasks import Tasks
+    from rucket.service.upload_memory import UploadMemory
 
 PIECE_SIZE_BYTES = 512 * 1024
 LAST_PIECE_SIZE_BYTES_MAX = (1024 + 64) * 1024
@@ -48,6 +49,9 @@ A 1 MiB object therefore does not need a stream, even if encryption adds authent
 
 _DECOMPRESSED_PIECE_SIZE_BYTES = 1024 * 1024
 """Each piece of compressed data needs a thread hop, even if the data is cached."""
+
+_DECOMPRESSING_BYTES = 3 * _DECOMPRESSED_PIECE_SIZE_BYTES
+"""The memory for two such pieces, and for the buffers of their reader."""
 
 Piece = Buffer
 
@@ -108,11 +112,13 @@ async def open_content(
     span: ByteSpan,
     opener: ContentOpener | None = None,
     streams: BlobStreams | None = None,
+    memory: UploadMemory | None = None,
 ) -> Piece | ContentStream:
     """Returns the data in `span`, either directly if it is small or as a stream.
 
     The first piece of a stream has already been read. Encrypted content requires an `opener`.
-    Without `streams`, erasure-coded blobs are read in worker threads.
+    Without `streams`, erasure-coded blobs are read in worker threads. If `memory` is short,
+    compressed data is read one frame at a time.
 
     Raises:
         FileNotFoundError: The first blob is missing, possibly because the snapshot is stale.
@@ -137,6 +143,8 @@ async def open_content(
         if span.size_bytes <= UNCOUNTED_BYTES_MAX:
             return await StreamedSpans(streams, spans).read_all()
     stream = ContentStream(tasks, cursor, streams)
+    if memory is not None and any(each.compressed for each in spans):
+        stream.reserve_decompression(memory)
     await stream.read_first()
     return stream
 
@@ -214,6 +222,7 @@ class ContentStream:
     __slots__ = (
         "_cursor",
         "_is_closed",
+        "_memory",
         "_on_close",
         "_on_damage",
         "_prefetch",
@@ -233,8 +242,16 @@ class ContentStream:
         self._ready: Piece | None = None
         self._prefetch: BlockingWork[Piece] | None = None
         self._is_closed = False
+        self._memory: UploadMemory | None = None
         self._on_close: Callable[[], None] | None = None
         self._on_damage: Callable[[], None] | None = None
+
+    def reserve_decompression(self, memory: UploadMemory) -> None:
+        """Reserves memory for large pieces until the stream is closed, or selects small pieces."""
+        if memory.acquire_spare(_DECOMPRESSING_BYTES):
+            self._memory = memory
+        else:
+            self._cursor.reads_single_frames = True
 
     def on_damage(self, callback: Callable[[], None]) -> None:
         """Registers a callback that runs if a later piece is corrupt or missing."""
@@ -293,6 +310,8 @@ class ContentStream:
         if self._is_closed:
             return
         self._is_closed = True
+        if self._memory is not None:
+            self._memory.release(_DECOMPRESSING_BYTES)
         self._ready = None
         if self._streamed is not None:
             self._streamed.close()
@@ -333,11 +352,12 @@ class ContentStream:
 class _BlobCursor:
     """Iterates over blob ranges. The methods are blocking and must not be called concurrently."""
 
-    __slots__ = ("_blobs", "_position", "_reader", "_spans")
+    __slots__ = ("_blobs", "_position", "_reader", "_spans", "reads_single_frames")
 
     def __init__(self, blobs: Blobs, spans: Iterable[BlobSpan]) -> None:
         self._blobs = blobs
         self._spans = deque(spans)
+        self.reads_single_frames = False
         self._reader: BlobReader | None = None
         self._position = 0  # The offset within the first span.
 
@@ -432,7 +452,9 @@ class _BlobCursor:
 
     def _open(self, span: BlobSpan, offset: int, size_bytes: int) -> BlobReader:
         if self._reader is None and span.compressed is not None:
-            self._reader = span.compressed.open_at(self._blobs, span.offset + span.size_bytes)
+            self._reader = span.compressed.open_at(
+                self._blobs, span.offset + span.size_bytes, reads_ahead=not self.reads_single_frames
+            )
         elif self._reader is None:
             self._reader = self._blobs.open_at(span.blob_id, offset, size_bytes)
             if self._reader.size_bytes < span.offset + span.size_bytes:
@@ -446,6 +468,9 @@ class _BlobCursor:
     def _next_size_bytes(self) -> int:
         span = self._spans[0]
         remaining_bytes = span.size_bytes - self._position
+        if self.reads_single_frames and span.compressed is not None:
+            offset = span.offset + self._position
+            return min(remaining_bytes, FRAME_SIZE_BYTES - offset % FRAME_SIZE_BYTES)
         if remaining_bytes <= LAST_PIECE_SIZE_BYTES_MAX:
             return remaining_bytes
         step = PIECE_SIZE_BYTES if span.compressed is None else _DECOMPRESSED_PIECE_SIZE_BYTES

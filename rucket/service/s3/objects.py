@@ -330,7 +330,13 @@ async def _open_object(
             opener = encryption.opener(metadata)
         try:
             body = await open_content(
-                context.blobs, context.tasks, content, span, opener, context.blob_streams
+                context.blobs,
+                context.tasks,
+                content,
+                span,
+                opener,
+                context.blob_streams,
+                context.upload_memory,
             )
         except FileNotFoundError as error:
             blob_ids = {extent.blob_id for extent in content.extents}

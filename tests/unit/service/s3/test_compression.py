@@ -33,7 +33,7 @@ from rucket.service.s3.multipart import (
     put_part,
 )
 from rucket.service.s3.new_objects import metadata_of
-from rucket.service.s3.objects import Deletion, delete_object, put_object
+from rucket.service.s3.objects import Deletion, delete_object, open_object, put_object
 from rucket.service.upload_memory import UploadMemory
 from rucket.state.commands import RaiseClusterVersion, WriteCondition
 from rucket.state.compression_totals import CompressionTotals, compression_totals
@@ -251,6 +251,28 @@ def test_many_erasure_coded_uploads_are_compressed_and_leave_memory_for_other_re
 
     assert all(_start_sink(world, 64 * MIB) for _ in range(40))
     assert world.gateway.upload_memory.acquire(16 * MIB)
+
+
+@encryptions
+@pytest.mark.parametrize(("limit_bytes", "piece_bytes"), [(MIB, FRAME_SIZE_BYTES), (64 * MIB, MIB)])
+def test_a_download_decompresses_large_pieces_only_with_spare_memory(
+    encryption, limit_bytes, piece_bytes
+):
+    world, data, memory = new_world(encryption), text(3 * MIB), UploadMemory(limit_bytes)
+    world.run(put(world, "key", data))
+    world.gateway = replace(world.gateway, upload_memory=memory)
+
+    async def download():
+        opened = await open_object(
+            world.gateway, finder(world, "key"), lambda _: ByteSpan(0, len(data))
+        )
+        assert bool(memory.held_bytes) == (piece_bytes == MIB)
+        pieces = [each async for each in opened.body]
+        await opened.body.aclose()
+        return pieces
+
+    assert max(map(len, world.run(download()))) == piece_bytes
+    check_reads(world, data)
 
 
 def test_a_body_is_stored_as_it_is_without_upload_memory():

@@ -220,6 +220,7 @@ class _IsolatedContext:
         self.settings = context.settings
         self.readers = context.readers
         self.blobs = self.blob_streams = self.encryption = self.tasks = _Unavailable()
+        self.upload_memory = _Unavailable()
 
     def __getattr__(self, name: str) -> NoReturn:
         raise NotIsolatedError

@@ -87,5 +87,5 @@ class Landmarks:
             await self._tasks.run_blocking(
                 _FORMAT.write, self._disk, self._path, (self.term, merged)
             )
-        except (StorageFullError, DeviceError) as error:
+        except (StorageFullError, DeviceError, FileNotFoundError) as error:
             _logger.warning("cannot save %s: %s", self._path, error)

@@ -184,7 +184,7 @@ class RaftLogStorage:
             if self._has_changes:
                 try:
                     await self._tasks.run_blocking(self.consensus_state.save)
-                except OperatingError as error:
+                except (OperatingError, FileNotFoundError) as error:  # The disk may be unmounted.
                     _logger.warning(
                         "cannot save the last known Raft log position of each voter in "
                         "consensus.json: %s",
@@ -200,7 +200,7 @@ class RaftLogStorage:
     def close(self) -> None:
         """Saves any changes to ``consensus.json`` and closes the files."""
         if self._has_changes:
-            with suppress(OperatingError):
+            with suppress(OperatingError, FileNotFoundError):
                 self.consensus_state.save()
         self.storage.close()
 

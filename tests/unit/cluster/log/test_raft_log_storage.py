@@ -1,5 +1,6 @@
 """The Raft log stays within its limit on disk, however small its commands are."""
 
+import asyncio
 from contextlib import closing
 
 import pytest
@@ -61,3 +62,21 @@ def test_the_compaction_index_is_found_without_reading_the_entries():
     found = [log.compaction_index(kib * KIB) for kib in (3, 4, 8, 28, 29, 35, 99)]
 
     assert found == [6, 5, 4, 4, 3, 2, 1]
+
+
+async def test_periodic_saves_outlast_an_unmounted_directory(tmp_path, monkeypatch, caplog):
+    """The watch on the data directory stops the node, with a message that names the cause."""
+    monkeypatch.setattr(raft_log_storage, "_PERSIST_INTERVAL_S", 0)
+    disk, directory, clock, random = OsDisk(), str(tmp_path / "gone"), FakeClock(), FakeRandom()
+    with closing(AsyncioTasks(1)) as tasks:
+        wal = Wal(disk, directory, tasks, clock, random, SEGMENT_BYTES)
+        storage = RaftLogStorage(disk, f"{directory}/raft", lambda: wal, tasks, random, clock)
+        storage.raft_log.reset_to(SnapshotMetadata(1, 1, 0, ("a/1",)))
+        storage.consensus_state.observe("a/1", 7)
+
+        saving = asyncio.create_task(storage.save_periodically())
+        while not saving.done() and "cannot save" not in caplog.text:
+            await asyncio.sleep(0)
+
+        assert saving.cancel()
+        await asyncio.wait([saving])

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.service.s3.ingest import ChecksummedPayload, Digest, Hasher
     from rucket.state.commands import WriteCondition
 
-EARLY_CHECK_BYTES_MIN: Final = 64 * 1024 + 1
+EARLY_CHECK_BYTES_MIN: Final = 1024 * 1024 + 1
 """A smaller upload is not worth the lookup that shows whether its account has a quota."""
 
 _BYTES_BETWEEN_CHECKS: Final = 1024 * 1024

@@ -1,7 +1,8 @@
 """Fails when a request takes much more work than it did: `make requests-gate`.
 
 Work is counted in calls of functions, Python's and C's. CPU time would say more, but a busy machine
-doubles it; the count is the same on every machine. `make bench-gate` compares CPU time.
+doubles it. `make bench-gate` compares CPU time. On a busy machine, timers add some calls. A failed
+comparison is therefore repeated, with the lowest count of each request in every tree.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from tests.benchmarks.limits import gate_result
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Sequence
 
 RELEASES = ("6bf55c4", "483398b")
 """The baselines, oldest first. When you add a kind of request, add a commit that measures it."""
@@ -34,6 +36,7 @@ RECORDED = {
 }
 """The baselines of the requests that no release measures yet."""
 
+_ROUND_COUNT_MAX = 3
 _ROOT = Path(__file__).parents[2]
 _MEASURE = """
 import asyncio, contextlib, io, json, re, tempfile
@@ -79,6 +82,11 @@ def earliest_counts(releases: list[dict[str, float]]) -> dict[str, float]:
     return {name: count for counts in reversed(releases) for name, count in counts.items()}
 
 
+def lowest_counts(rounds: Sequence[dict[str, float]]) -> dict[str, float]:
+    """Returns the lowest count of each request in several measurements of one tree."""
+    return {name: min(counts[name] for counts in rounds) for name in rounds[0]}
+
+
 def compare(before: dict[str, float], now: dict[str, float], tolerance: float) -> Result:
     """Fails if a request costs too much or cannot be compared."""
     rows = []
@@ -109,9 +117,14 @@ def _benchmark(options: argparse.Namespace, folder: Path) -> Result:
                 f"This clone does not have commit {commit}. Run `git fetch --unshallow`."
             ) from error
         trees.append(folder / str(number))
-    with ThreadPoolExecutor() as pool:
-        *releases, now = pool.map(count_calls, [*trees, _ROOT])
-    return compare(earliest_counts([*releases, RECORDED]), now, options.tolerance)
+    rounds = []
+    while True:
+        with ThreadPoolExecutor() as pool:
+            rounds.append(list(pool.map(count_calls, [*trees, _ROOT])))
+        *releases, now = map(lowest_counts, zip(*rounds, strict=True))
+        result = compare(earliest_counts([*releases, RECORDED]), now, options.tolerance)
+        if not result.exit_code or len(rounds) == _ROUND_COUNT_MAX:
+            return result
 
 
 if __name__ == "__main__":

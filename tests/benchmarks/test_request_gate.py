@@ -1,6 +1,6 @@
 """Every kind of request can fail the cost gate."""
 
-from tests.benchmarks.request_gate import compare, earliest_counts
+from tests.benchmarks.request_gate import compare, earliest_counts, lowest_counts
 
 
 def _failed(before, now):
@@ -23,3 +23,7 @@ def test_each_request_is_compared_with_the_first_release_that_measured_it():
 
     assert _failed(baseline, {"GET": 119, "PUT": 239}) == []
     assert _failed(baseline, {"GET": 121, "PUT": 241}) == ["GET", "PUT"]
+
+
+def test_each_request_keeps_its_lowest_count():
+    assert lowest_counts([{"GET": 9, "PUT": 1}, {"GET": 2, "PUT": 9}]) == {"GET": 2, "PUT": 1}

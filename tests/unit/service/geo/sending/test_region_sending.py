@@ -58,8 +58,8 @@ class _BreakingRegion:
 class _Reader:
     """Names what it was to read."""
 
-    def read_range(self, blob_id: bytes, offset: int, size_bytes: int) -> bytes:
-        assert blob_id == BLOB_ID
+    def read_range(self, blob_id: bytes, offset: int, size_bytes: int, compressed) -> bytes:
+        assert (blob_id, compressed) == (BLOB_ID, None)
         return f"{offset}+{size_bytes}".encode()
 
 

@@ -33,6 +33,7 @@ UNTIMED = (
 
 TIMED_ALL_THE_SAME = (
     "tests/storage/bitrot/test_server.py",
+    "tests/storage/test_device_classes.py",
     "tests/storage/test_devices.py",
     "tests/storage/test_one_machine.py",
     "tests/storage/test_readers_and_garbage.py",

@@ -226,8 +226,9 @@ async def _clock_step_before_commit(cluster: Cluster) -> None:
     """One node's clock jumps ahead while another node's blob waits for its commit."""
     checker, writer = cluster.checker, _followers(cluster)[0]
     process = writer.node.process
+    earlier = set(checker.inventories[writer.name].copies)  # These may include garbage.
     await _store_uncommitted_blob(cluster, writer, [process])
-    (blob_id,) = checker.inventories[writer.name].copies.keys() - checker.live
+    (blob_id,) = checker.inventories[writer.name].copies.keys() - checker.live - earlier
     stepped = cluster.nodes[max(checker.numbers(blob_id).keys() - {writer.name})]
     stepped.machine.clock.leap(2 * faults.HOUR_MS)
     stepped.maintenance.kill()  # The new process searches for orphans at once.

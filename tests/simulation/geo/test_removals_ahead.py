@@ -260,8 +260,8 @@ def test_a_skipped_overwrite_still_waits_for_its_successor_after_a_restart(slow)
 def test_an_unreadable_version_delays_the_report_only_if_it_is_an_overwrite(monkeypatch, key):
     read = OutgoingChanges.read
 
-    def fail(outgoing, content):
-        if (data := read(outgoing, content)) == b"broken":
+    def fail(outgoing, content, metadata):
+        if (data := read(outgoing, content, metadata)) == b"broken":
             raise CorruptionError("a blob", "checksum mismatch")
         return data
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from loadtests.bench.clients.http_load import Request, Script, run_scripts
 from loadtests.bench.clients.store import Body, Store, check_content
-from loadtests.bench.program import Benchmark, require_free_space
+from loadtests.bench.program import GATE_FAILED, Benchmark, require_free_space
 from loadtests.bench.reporting.figures import Sample, summarize_samples
 from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.runner import Rounds, run_rounds
@@ -214,7 +214,8 @@ def compression_result(
     sentence = f"Rucket needs at most MinIO's space, and reaches {RATE_RATIO_MIN} of its rates."
     if missed:
         sentence = f"Rucket misses its target for {', '.join(missed)}."
-    return Result("Compression", tables, Verdict(not missed, sentence))
+    exit_code = GATE_FAILED if missed else 0
+    return Result("Compression", tables, Verdict(not missed, sentence), exit_code=exit_code)
 
 
 if __name__ == "__main__":

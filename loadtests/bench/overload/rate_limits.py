@@ -20,7 +20,7 @@ from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.clients.store import Store
 from loadtests.bench.overload.__main__ import OVERLOAD_FACTOR, percentile
 from loadtests.bench.overload.open_loop import KEY_COUNT, Load, Outcome, run
-from loadtests.bench.program import Benchmark, log
+from loadtests.bench.program import GATE_FAILED, Benchmark, log
 from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.rucket import Rucket, Settings
 from rucket_platform.clients.admin import AccessKeyPair
@@ -174,13 +174,15 @@ def result_of(found: Sequence[Measurement]) -> Result:
         }
         for each in found
     ]
+    missed = [each.case.limit for each in found if not each.meets_targets]
+    outcome = f"These rows failed: {', '.join(missed)}." if missed else "All rows passed."
     verdict = Verdict(
-        all(each.meets_targets for each in found),
+        not missed,
         f"The limited user must stay within {DEVIATION_MAX:.0%} of each limit. A second user must "
-        f"see no errors, and at most {SLOWDOWN_MAX:g} times the usual p99.",
+        f"see no errors, and at most {SLOWDOWN_MAX:g} times the usual p99. {outcome}",
     )
     table = table_of(f"One user at {OVERLOAD_FACTOR} times a rate limit", rows)
-    return Result("Rate limits", [table], verdict)
+    return Result("Rate limits", [table], verdict, exit_code=GATE_FAILED if missed else 0)
 
 
 def _latency_ms(outcome: Outcome, share: float) -> float | None:

@@ -17,7 +17,8 @@ def test_the_verdict_names_each_missed_target(used_mib, elapsed_s, missed):
         for store, seconds in (("Rucket", elapsed_s), (UNCOMPRESSED, 0.5), ("MinIO", 1.0))
     ]
 
-    verdict = compression_result(space, samples).verdict
+    result = compression_result(space, samples)
+    verdict = result.verdict
 
-    assert ("misses" in str(verdict)) == bool(missed)
+    assert ("misses" in str(verdict)) == bool(result.exit_code) == bool(missed)
     assert missed in str(verdict)

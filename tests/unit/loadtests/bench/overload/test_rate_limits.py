@@ -23,7 +23,8 @@ def test_the_verdict_needs_the_rate_and_the_latency(served_count, p99_s, failure
     flood = Outcome([0.01] * served_count, [0.001] * 900, Counter(failures), elapsed_s=1)
     measurement = Measurement(CASES[0], flood, Outcome([0.01]), Outcome([p99_s]))
     assert measurement.meets_targets == passes
-    assert result_of([measurement]).verdict.passed == passes
+    result = result_of([measurement])
+    assert result.verdict.passed == (result.exit_code == 0) == passes
 
 
 def test_jitter_spreads_the_requests_without_changing_their_rate():

@@ -3,7 +3,7 @@
 config:
   rucket:topology:
     substrate: kubernetes
-    image: registry.example.com/rucket:0.6.0 # build it with `rucketctl image`, and push it
+    image: registry.example.com/rucket:0.7.0 # build it with `rucketctl image`, and push it
     start_timeout_s: 600
     data: keep # what `down` does with the volumes: keep or delete
     encryption: {} # generate a master key for SSE-S3

@@ -19,8 +19,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   maxUnavailable: 1
   selector:
@@ -43,8 +43,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   maxUnavailable: 1
   selector:
@@ -68,8 +68,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   maxUnavailable: 1
   selector:
@@ -91,8 +91,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/serviceaccount.yaml
@@ -104,8 +104,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/configmap.yaml
@@ -117,8 +117,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 data:
   rucket.toml: |
     [cluster]
@@ -1272,8 +1272,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -1286,8 +1286,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: default-rucket-zones}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1301,8 +1301,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1319,8 +1319,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1335,8 +1335,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
 subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
 
@@ -1350,8 +1350,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-prepare}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1367,8 +1367,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   type: ClusterIP
   selector:
@@ -1390,8 +1390,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1414,8 +1414,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
 spec:
   replicas: 1
   selector:
@@ -1455,7 +1455,7 @@ spec:
           tolerationSeconds: 20
       containers:
         - name: guard
-          image: rucket:0.6.0
+          image: rucket:0.7.0
           imagePullPolicy: IfNotPresent
           command: ["python3","/scripts/guard.py"]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1499,10 +1499,10 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: rucket-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
   annotations:
-    checksum/pod: ea83131286a3c5452ae0dab7888f41b94c5b9cdbf92f8efd97edce3665c4fd2d
+    checksum/pod: c0631b8b5a615cbfb73124ae2b81202ac92211ceb5053f211400949b9d33e9af
     rucket/drains-on-rollback: "true"
 spec:
   replicas: 3
@@ -1566,7 +1566,7 @@ spec:
       readinessGates: [{conditionType: rucket/rollout-may-continue}]
       initContainers:
         - name: prepare
-          image: rucket:0.6.0
+          image: rucket:0.7.0
           imagePullPolicy: IfNotPresent
           command: [python3, /config/prepare_pod.py]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1594,7 +1594,7 @@ spec:
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: rucket
-          image: rucket:0.6.0
+          image: rucket:0.7.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
@@ -1627,7 +1627,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: {path: /minio/health/ready, port: s3, scheme: HTTP}
+            # A region that is catching up needs its Services for replication and administration. Its clients get 503.
+            httpGet: {path: "/minio/health/ready", port: s3, scheme: HTTP}
             failureThreshold: 2
             periodSeconds: 5
             timeoutSeconds: 6

@@ -155,13 +155,16 @@ class ChildProcess(ForkedProcess):
 
     Args:
         held_descriptor: a descriptor that stays open for the life of the child. This is the data
-            directory lock, which is therefore held until the last process exits.
+            directory lock, which is therefore held until the last process exits. The gateways of a
+            machine with parity are exempt (`rucket.daemon.stuck_readers`).
     """
 
     def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
         if spec.role == "gateway":
             SIBLINGS.bind_peer_port(spec.name, spec.settings.cluster)
-        held = {held_descriptor, *SIBLINGS.descriptors_of(spec.name)}
+        held = SIBLINGS.descriptors_of(spec.name)
+        if spec.role != "gateway" or SIBLINGS.machine is None:
+            held.add(held_descriptor)
         super().__init__(partial(run_child, spec), held)
 
 

@@ -1,9 +1,13 @@
 """Lets a gateway shut down although one of its reads hangs in the kernel.
 
 A process cannot end while a thread is in uninterruptible I/O, and its descriptors stay open until
-then. Gateways read the disks of all nodes on their machine, so one hung disk would keep every data
-directory locked. A process that has shut down therefore closes its descriptors itself, and the
-supervisor treats that process as exited.
+then. A process that has shut down therefore closes its descriptors itself, and the supervisor
+treats that process as exited.
+
+A killed process cannot do that. The gateways of a machine use the disks of all nodes, so one hung
+disk would keep every data directory locked. These gateways therefore do not inherit that lock. They
+die with their supervisor, and write neither the log nor the index. Their late writes are as
+harmless after a restart as they are after the replacement of a killed gateway.
 
 A process with a possible write in progress keeps its locks, because that write could still arrive.
 Direct writes to another node's disks are exempt, because these locks do not protect those disks. At

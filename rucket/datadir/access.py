@@ -3,6 +3,7 @@
 The lock is a flock(2) on ``DATA_DIR/LOCK``. The supervisor's child processes inherit the locked
 file, so the lock is released only when the last process exits. The directory therefore stays locked
 if the supervisor is killed while the node process is still waiting for the disk.
+`rucket.daemon.stuck_readers` explains the exceptions.
 """
 
 from __future__ import annotations

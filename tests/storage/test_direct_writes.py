@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from http.client import HTTPConnection
 
@@ -118,7 +119,8 @@ class Machine:
                 return any(each.path == lock for each in process.open_files())
             return False
 
-        return list(filter(has_lock, self.server.processes()))
+        supervisors = itertools.islice(filter(has_lock, self.server.processes()), 1)
+        return [process for each in supervisors for process in (each, *each.children())]
 
 
 def _status(connection):
@@ -296,6 +298,41 @@ def test_a_killed_gateway_is_replaced_while_its_write_hangs_on_another_nodes_dis
 
 
 @needs_root
+def test_a_machine_restarts_while_its_killed_gateways_still_hang_on_one_disk(tmp_path):
+    with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
+        machine = Machine(stack, tmp_path, [each.path for each in disks])
+        machine.put_until_counted("ok", 9)
+        uploads = [machine.connect_to(f"node-{number}") for number in (1, 2, 3, 3, 3, 3)]
+        gateways = [it for it in machine.server.processes() if "gateway" in it.name()]
+        senders = stack.enter_context(ThreadPoolExecutor(len(uploads)))
+        stack.callback(disks[2].thaw)
+        disks[2].hang()
+        for number, upload in enumerate(uploads):  # The third node stops reading its requests.
+            senders.submit(machine.begin_put, upload, f"stuck-{number}", DATA, len(DATA))
+        wait_until(lambda: all(map(_stuck_threads, gateways)), machine.server.log_tail, WAIT_S)
+
+        supervisor = psutil.Process(machine.server.pid)
+        supervisor.terminate()
+        for gateway in gateways:  # Their supervisors do the same if they overrun the time limit.
+            gateway.kill()
+        wait_until(lambda: supervisor.status() == "zombie", machine.server.log_tail, WAIT_S)
+
+        assert not any(is_in_use(each.path / "node_data") for each in disks[:2])
+        (tmp_path / "again").mkdir()
+        bind = {"bind": "{}:{}".format(*machine.server.address)}
+        storage = {"assume_separate_disks": True}
+        machine.server = machine_on(tmp_path / "again", machine.paths, storage=storage, server=bind)
+        machine.server.start(ready_timeout_s=WAIT_S)
+        stack.callback(machine.server.kill)
+        stack.callback(disks[2].thaw)
+        machine.verify()
+        machine.put_objects(2)
+        disks[2].thaw()  # The calls of the killed gateways complete now.
+        wait_until(lambda: not any(map(_is_stuck, gateways)), timeout_s=WAIT_S)
+        machine.verify()
+
+
+@needs_root
 def test_writes_that_need_every_disk_resume_while_a_nodes_second_disk_hangs(tmp_path):
     with loop_disks(tmp_path, 6) as disks, ExitStack() as stack:
         machine = Machine(stack, tmp_path, [each.path for each in disks])
@@ -314,6 +351,12 @@ def test_writes_that_need_every_disk_resume_while_a_nodes_second_disk_hangs(tmp_
                 machine.put()
             assert len(machine.keys) == count + 6
         machine.verify()
+
+
+def _is_stuck(process):
+    with suppress(psutil.NoSuchProcess):
+        return bool(_stuck_threads(process))
+    return False
 
 
 def _stuck_threads(process):

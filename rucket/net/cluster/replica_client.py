@@ -204,7 +204,7 @@ class ReplicaClient(BlobPeer):
         timeout_s = SYNC_TIMEOUT_S
         if self._direct is not None:
             self._direct.close()
-            if self._direct.is_stalled:  # A process that is killed now would keep its locks.
+            if self._direct.is_stalled:  # The owner cannot write to that disk either.
                 timeout_s = STALL_S
         self._link.close(timeout_s)  # This waits for the writes of the bulk link as well.
         self._bulk_link.close(0.0)

@@ -264,6 +264,8 @@ class Region:
             or self.is_destroyed  # The peers of a removed region reject what it forwards.
             or (response.status == 403 and credentials is not CREDENTIALS)
             or (response.status == 404 and method == "HEAD")
+            # Another client has replaced the source. The model checks that nothing was moved.
+            or ("?x-rucket-move=" in target and b"has changed since you read" in response.body)
         )
         if response.status >= 400 and not is_expected:
             raise UnexpectedAnswerError(request, response)

@@ -86,3 +86,8 @@ def test_a_restored_region_accepts_the_versions_that_were_in_transit():
 @pytest.mark.slow
 def test_regions_converge_after_two_have_returned_with_old_state():
     assert run_seed(415035288).pairs
+
+
+@pytest.mark.slow
+def test_a_move_whose_source_is_replaced_meanwhile_has_no_effect():
+    assert run_seed(963657578).pairs

@@ -39,6 +39,7 @@ class _OpenStore(NamedTuple):
     store: Store
     processes: ProcessTree | None
     rucket_home: Path | None = None
+    home: Path | None = None
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -58,6 +59,8 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         for reads, each in product(random_reads, stores):
             if each.rucket_home is not None:
                 reads.watch_index(each.store.name, each.rucket_home)
+            if each.home is not None and options.resident:
+                reads.keep_resident(each.store.name, each.home)
         calibration_s = measure_calibration_s()
         samples = run_rounds(stores, list(workloads.values()), rounds)
         costs = cpu_gate.costs(
@@ -120,9 +123,8 @@ def _open_stores(
             for server in each.servers:
                 server.command = [*prefix_for(group), *server.command]
         processes[each.endpoint.name] = stack.enter_context(each).processes
-    homes = {
-        it.endpoint.name: it.servers[0].home for it in (*own, *peers) if isinstance(it, Rucket)
-    }
+    homes = {it.endpoint.name: it.servers[0].home for it in (*own, *peers)}
+    ruckets = {it.endpoint.name for it in (*own, *peers) if isinstance(it, Rucket)}
     stores: list[_OpenStore] = []
     servers = {}
     for endpoint in (*(each.endpoint for each in own), *external, *(p.endpoint for p in peers)):
@@ -130,7 +132,9 @@ def _open_stores(
         servers[store.name] = store.open()
         if endpoint in external:
             stack.callback(store.close)
-        stores.append(_OpenStore(store, processes.get(store.name), homes.get(store.name)))
+        home = homes.get(store.name)
+        rucket_home = home if store.name in ruckets else None
+        stores.append(_OpenStore(store, processes.get(store.name), rucket_home, home))
     return stores, servers
 
 

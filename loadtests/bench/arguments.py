@@ -38,6 +38,11 @@ def create_parser() -> Benchmark:
     add("--listed", type=_listed_counts, metavar="N,…", help="objects to list (default: 10000)")
     parser.add_count("--deleted", None, "objects to upload for each DELETE run (default: 5000)")
     add_random_reads_flag(parser)
+    parser.add_argument(
+        "--resident",
+        action="store_true",
+        help="load the files of each started store into memory before each run of random reads",
+    )
     parser.add_count("--memory-mib", None, "memory limit of each started store (needs root)")
     add("--kept-bucket", metavar="NAME", help="bucket that keeps the listed objects between runs")
     add("--limits", action="store_true", help="compare with nginx and raw writes (needs wrk)")

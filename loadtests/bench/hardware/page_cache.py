@@ -1,9 +1,22 @@
-"""Measures how much of a file is in the page cache. Source: mincore(2)."""
+"""Fills the page cache, and measures how much of a file it holds. Source: mincore(2)."""
 
 import ctypes
 import mmap
 import os
+from contextlib import suppress
 from pathlib import Path
+
+from loadtests.bench.units import MIB
+
+
+def load_files(folder: Path) -> None:
+    """Read all files below a folder, so that the page cache holds them."""
+    buffer = bytearray(MIB)
+    for path in filter(Path.is_file, folder.rglob("*")):
+        # A running store deletes its old log files.
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            while file.readinto(buffer):
+                pass
 
 
 def resident_share(path: Path) -> float:

@@ -58,7 +58,8 @@ SECTIONS = (
     Section(
         "random-reads",
         "loadtests.bench",
-        "--rounds 5 --seconds 1 --warm-up 1 --warm-up-once --random-reads 200000 --only random",
+        "--rounds 5 --seconds 1 --warm-up 1 --warm-up-once --random-reads 200000 --resident "
+        "--only random",
         f"{_QUICK_ROUNDS} --random-reads 200",
         ("garage", "baseline"),
     ),

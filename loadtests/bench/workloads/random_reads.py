@@ -18,7 +18,7 @@ from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.clients.http_load import Request, Script, run_scripts
 from loadtests.bench.clients.signing import Signer
 from loadtests.bench.clients.store import CONNECTION_COUNT, Store, check_content, object_key
-from loadtests.bench.hardware.page_cache import resident_share
+from loadtests.bench.hardware.page_cache import load_files, resident_share
 from loadtests.bench.units import KIB, format_size
 from loadtests.bench.workloads.basic_workloads import VERIFY_EVERY, StagedRun
 from rucket_platform.command_line import positive_int
@@ -42,6 +42,7 @@ class RandomReads:
     upload_connection_count: int = UPLOAD_CONNECTION_COUNT
     _readers: dict[str, Endpoint] = field(default_factory=dict, compare=False)
     _homes: dict[str, Path] = field(default_factory=dict, compare=False)
+    _resident_homes: dict[str, Path] = field(default_factory=dict, compare=False)
     _residency: dict[str, list[float]] = field(default_factory=dict, compare=False)
 
     @property
@@ -53,6 +54,10 @@ class RandomReads:
     def watch_index(self, store_name: str, home: Path) -> None:
         """Measure before each run how much of the Rucket index below `home` is in memory."""
         self._homes[store_name] = home
+
+    def keep_resident(self, store_name: str, home: Path) -> None:
+        """Load a store's files before each run, because some kernels evict idle pages."""
+        self._resident_homes[store_name] = home
 
     def describe_residency(self) -> list[str]:
         """Return a sentence for each watched index. A read of a cold page costs much more."""
@@ -90,6 +95,8 @@ class RandomReads:
             for position, key in enumerate(keys)
         ]
 
+        if store.name in self._resident_homes:
+            load_files(self._resident_homes[store.name])
         if store.name in self._homes:
             share = resident_share(self._homes[store.name] / "data" / "index" / "index.db")
             self._residency.setdefault(store.name, []).append(share)

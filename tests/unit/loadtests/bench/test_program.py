@@ -11,10 +11,12 @@ import pytest
 from loadtests.bench import coded
 from loadtests.bench.__main__ import main
 from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.hardware import page_cache
 from loadtests.bench.machine import OtherProcesses, commit
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result
 from loadtests.bench.servers.rucket import Rucket
+from loadtests.bench.workloads import random_reads
 from tests.support.forked_rucket import run_rucket
 
 SHORT = ["--rounds=1", "--seconds=0.3", "--warm-up=0.02"]
@@ -86,6 +88,24 @@ def test_an_iam_user_reads_random_objects(tmp_path):
 
     assert "random GET 1 KiB of 70, IAM user" in next(tmp_path.glob("*.json")).read_text()
     assert "of the index of rucket was in memory" in next(tmp_path.glob("*.md")).read_text()
+
+
+@pytest.mark.slow
+def test_a_resident_index_is_loaded_again_after_the_kernel_has_evicted_it(tmp_path, monkeypatch):
+    def evict_and_load(folder):
+        with (folder / "data/index/index.db").open("rb") as index:
+            os.sync()  # The kernel does not evict dirty pages.
+            os.posix_fadvise(index.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        loaded.append(folder)
+        page_cache.load_files(folder)
+
+    loaded = []
+    monkeypatch.setattr(random_reads, "load_files", evict_and_load)
+    arguments = ["--random-reads=70", "--resident", "--only=IAM user", f"--report={tmp_path}"]
+
+    assert main([*SHORT, *arguments]) == 0
+    assert loaded
+    assert "100% to 100% of the index" in next(tmp_path.glob("*.md")).read_text()
 
 
 @pytest.mark.slow

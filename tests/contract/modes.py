@@ -11,6 +11,7 @@ from http.client import HTTPConnection
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from rucket.model.feature_versions import COMPRESSION_VERSION
 from tests.functional.previous_release import unpack_release
 from tests.support.clients import boto_client
 from tests.support.cluster import QUICK_REBALANCING, Cluster
@@ -27,7 +28,7 @@ SIZES = INLINE, SMALL, LARGE = 1000, 100_000, 1_500_000
 TEXT_SIZES = SMALL_TEXT, LARGE_TEXT = 200_000, 3_000_000
 """Objects of these sizes compress to a half, so that the larger one is still erasure-coded."""
 MASTER_KEY = "5a" * 32
-LAST_RELEASE = "3a9c29a"
+LAST_RELEASE, EARLIER_RELEASE = "b32f4d4", "3a9c29a"
 WAIT_S = 120.0
 FAILURES = (BotoCoreError, ClientError)
 
@@ -100,18 +101,26 @@ class Deployment:
         self.retry(lambda: self.client().create_bucket(Bucket=BUCKET))
         self.write()
         self.write(3, ServerSideEncryption="AES256")
+        if compresses := "compression" in self.entry.config["storage"]:
+            wait_until(self._can_compress, self.entry.log_tail, WAIT_S)
         for name, size_bytes, options in (
             ("small", SMALL_TEXT, {}),
             ("large", LARGE_TEXT, {}),
             ("encrypted", LARGE_TEXT, {"ServerSideEncryption": "AES256"}),
         ):
             self.retry(partial(self._put_once, f"text-{name}", size_bytes, options))
-        if "compression" in self.entry.config["storage"]:
+        if compresses:
             self.await_compressed()
         iam = self.client("iam")
         iam.create_user(UserName="carol")
         key = iam.create_access_key(UserName="carol")["AccessKey"]
         self.user = Credentials("carol", key["AccessKeyId"], key["SecretAccessKey"])
+
+    def _can_compress(self):
+        """A new cluster activates the newest version about a second after its first election."""
+        result = self.run("cluster", "status", "--format", "json")
+        version = json.loads(result.stdout or "{}").get("cluster_version", 0)
+        return version >= COMPRESSION_VERSION or "standalone server" in result.stderr
 
     def restart(self):
         """Restarts the servers one at a time, with their current settings."""
@@ -317,7 +326,7 @@ class Machine(Deployment):
         self.entry.stop()
         del config["storage"]["devices"]
         config["machine"] = {"disks": [str(each.path) for each in self.disks], "convert": True}
-        if self.entry.command:  # The last release waits this long before it re-encodes.
+        if self.entry.command:  # Release 0.5.0 waits this long before it re-encodes.
             config["cluster"] = {"out_after_s": 5}
         self.entry.start(ready_timeout_s=WAIT_S)
 

@@ -119,11 +119,14 @@ def measure_phases(directory, shape):
         region = _use_all_features(directory, shape, servers, stack.enter_context(Receiver()))
         for server in servers:
             server.command = (sys.executable, "-m", counting.__name__, str(counters))
-        start_together([*servers, region], stack)
+        region.spawn()  # A new region is not ready until the other region has joined.
+        stack.callback(region.kill)
+        start_together(servers, stack)
         node = Node(servers[0])
         _configure_buckets(node)
         join = "geo", "join", "--yes", "-e", servers[0].endpoint
         wait_until(lambda: run_rucket(*join).returncode == 0, "the regions have joined")
+        region.wait_ready(_WAIT_S)
         names = sorted({job["name"] for job in node.jobs()})
         routine = [name for name in names if name not in (JobName.SCRUB, JobName.REBALANCE)]
         _await_copies(shape, servers, region)

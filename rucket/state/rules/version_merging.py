@@ -69,9 +69,11 @@ from rucket.state.versions.tombstones import (
     applies_to_bucket,
     defeats_deletion,
     deletion_in_bucket,
+    find_any_tombstone,
     find_conflict,
     find_tombstone,
     is_deleted_by,
+    keep_both_deletions,
     keep_foreign_tombstone,
     merge_tombstone,
     put_conflict,
@@ -282,6 +284,17 @@ def merge_removal(
     if command.tombstone.hlc >= hlc:
         return Conflicted()
     received = msgspec.structs.replace(command.tombstone, noted_hlc=hlc)
+    previous = find_any_tombstone(transaction, *location.by_name, command.version)
+    outcome = _apply_removal(command, received, hlc, transaction, removal)
+    if previous is not None and previous.owner_id != received.owner_id:
+        keep_both_deletions(transaction, location.by_name, command.version, previous, received)
+    return outcome
+
+
+def _apply_removal(
+    command: MergeRemoval, received: Tombstone, hlc: int, transaction: Transaction, removal: Removal
+) -> Outcome:
+    location = Location(command.bucket_id, command.bucket_name, command.key)
     is_foreign = not applies_to_bucket(transaction, command.bucket_name, received)
     if is_foreign:
         keep_foreign_tombstone(transaction, *location.by_name, command.version, received)

@@ -66,6 +66,22 @@ def with_former_owners(tombstone: Tombstone, stored: Tombstone | None) -> Tombst
     return replace(tombstone, seen=tombstone.seen | owners) if owners else tombstone
 
 
+def with_deletions_of(snapshot: Snapshot, tombstone: Tombstone, other: Tombstone) -> Tombstone:
+    """Returns a tombstone that also has the last deletion of each owner that `other` has.
+
+    See `with_former_owners`. Either tombstone may have the later deletions.
+    """
+    owners = _former_owners(other)
+    if other.owner_id:
+        owners[_FORMER_OWNER + other.owner_id] = other.hlc
+    own_hlc = owners.pop(_FORMER_OWNER + tombstone.owner_id, 0)
+    if own_hlc > tombstone.hlc:
+        own = _former_deletion(tombstone.owner_id, own_hlc, tombstone.noted_hlc)
+        tombstone = combined(snapshot, tombstone, own)
+    later = {name: hlc for name, hlc in owners.items() if hlc > tombstone.seen.get(name, 0)}
+    return replace(tombstone, seen=tombstone.seen | later)
+
+
 def deletion_in_bucket_of(
     snapshot: Snapshot, tombstone: Tombstone, owner_id: str
 ) -> Tombstone | None:
@@ -75,9 +91,13 @@ def deletion_in_bucket_of(
     hlc = tombstone.seen.get(_FORMER_OWNER + owner_id)
     if hlc is None or cluster_version(snapshot) < GUARANTEES_VERSION:
         return None
+    return _former_deletion(owner_id, hlc, tombstone.noted_hlc)
+
+
+def _former_deletion(owner_id: str, hlc: int, noted_hlc: int) -> Tombstone:
     # What the deletion had seen is unknown. It therefore only hides a version, yields to every lock
     # and to late versioning, and derives no delete marker.
-    former = Tombstone(hlc, "", {UNVERSIONED: hlc - 1}, tombstone.noted_hlc, owner_id)
+    former = Tombstone(hlc, "", {UNVERSIONED: hlc - 1}, noted_hlc, owner_id)
     return with_terms(former, LockHistory(), physical_ms_of(hlc))
 
 

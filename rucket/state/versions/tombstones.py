@@ -42,6 +42,7 @@ from rucket.state.versions.tombstone_merging import (
     combined,
     deletion_in_bucket_of,
     last_changes_of,
+    with_deletions_of,
     with_earlier_knowledge,
     with_former_owners,
 )
@@ -218,6 +219,26 @@ def keep_foreign_tombstone(
     known = None if value is None else TOMBSTONE.decode(value)
     if known is None or known.owner_id == tombstone.owner_id:
         merge_tombstone(transaction, (bucket_name, key), version, known, tombstone)
+
+
+def keep_both_deletions(
+    transaction: Transaction,
+    location: tuple[str, str],
+    version: VersionName,
+    previous: Tombstone,
+    received: Tombstone,
+) -> None:
+    """Adds what the merge of two owners' tombstones has dropped to the row that they share."""
+    if cluster_version(transaction) < GUARANTEES_VERSION:
+        return
+    stored = find_any_tombstone(transaction, *location, version)
+    assert stored is not None, "a merge removes no tombstone"
+    complete = stored
+    for each in (previous, received):
+        complete = with_deletions_of(transaction, complete, each)
+    if complete != stored:
+        complete = msgspec.structs.replace(complete, noted_hlc=received.noted_hlc)
+        put_tombstone(transaction, *location, version, complete)
 
 
 def merge_tombstone(

@@ -42,6 +42,7 @@ from rucket.state.commands import (
 )
 from rucket.state.outcomes import noops_between
 from rucket.state.rows import (
+    BUCKET,
     OBJECT,
     find_bucket,
     find_object,
@@ -51,6 +52,7 @@ from rucket.state.rows import (
 from rucket.state.rules.bucket_merging import bucket_state, joined_region_name
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstone_merging import deletion_in_bucket_of
 from rucket.state.versions.tombstones import conflict_winner, find_any_tombstone
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.revocations import IdentityHistory, identities
@@ -65,7 +67,7 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
     from rucket.state.commands import Command
 
-_VERSIONS_MAX = 10_000
+_ROWS_MAX = 10_000
 
 
 class PositionAheadError(SimulationError):
@@ -92,6 +94,7 @@ class RegionWitness(EventWitness):
         self.peers: Mapping[str, RegionWitness] = {}
         self._region = region
         self._untold: dict[str, list[tuple[int, int, Change]]] = {}
+        self._owner_ids: dict[int, str] = {}
 
     @property
     def write_ids(self) -> set[str]:
@@ -137,6 +140,9 @@ class RegionWitness(EventWitness):
             elif isinstance(command, MergeVersion | ChangeImportedVersion):
                 hlc = min((name.hlc for name in before.keys() - after.keys()), default=hlc)
             changes = [(place, hlc, change) for change in changes_of(command, entry.hlc)]
+            for _, _, change in changes:
+                if isinstance(change, RemovalChange) and change.bucket_id not in self._owner_ids:
+                    self._owner_ids[change.bucket_id] = _owner_of(self._rows, change.bucket_id)
             for name in self.peers:
                 self._untold.setdefault(name, []).extend(changes)
 
@@ -156,7 +162,7 @@ class RegionWitness(EventWitness):
             current = find_object(self._rows, command.bucket_id, key)
             found += [] if current is None else [current]
             start = versions_prefix(command.bucket_id, key)
-            rows = self._rows.scan(Table.OBJECT_VERSIONS, start, prefix_end(start), _VERSIONS_MAX)
+            rows = self._rows.scan(Table.OBJECT_VERSIONS, start, prefix_end(start), _ROWS_MAX)
             found += [OBJECT.decode(value) for _, value in rows]
         return {name_of(metadata): metadata for metadata in found}
 
@@ -192,6 +198,8 @@ class RegionWitness(EventWitness):
                 if removal is None or self._clashes(change.bucket_name, other):
                     return True
                 stone = find_any_tombstone(there, change.bucket_name, change.key, removal[0])
+                if stone is not None:  # All buckets of one name share the row.
+                    stone = deletion_in_bucket_of(there, stone, self._owner_ids[change.bucket_id])
                 return stone is not None and stone.hlc >= hlc
             case BucketChange():
                 if _is_deleted_elsewhere(here, there, change.name):
@@ -244,6 +252,11 @@ class RegionWitness(EventWitness):
             for attribute, changed_hlc in _changed(metadata).items()
             if changed_hlc == change.changed_hlc
         )
+
+
+def _owner_of(rows: Snapshot, bucket_id: int) -> str:
+    buckets = (BUCKET.decode(value) for _, value in rows.scan(Table.BUCKETS, b"", None, _ROWS_MAX))
+    return next(bucket.owner_id for bucket in buckets if bucket.bucket_id == bucket_id)
 
 
 def _is_deleted_elsewhere(here: Snapshot, there: Snapshot, bucket_name: str) -> bool:

@@ -40,7 +40,7 @@ from rucket.state.buckets.incarnations import (
     UNTRACKED_DOCUMENTS,
     live_incarnations,
 )
-from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.changes import BucketChange, RemovalChange, VersionChange
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
 from rucket.state.versions.expirations import rules_digest
@@ -510,6 +510,33 @@ async def test_another_accounts_deletion_does_not_bring_back_a_deleted_object(
         assert region.bucket().owner_id == "another owner"
         assert find_version(region.site.index, region.bucket().bucket_id, "secret", None) is None
     assert replicated_state(eu.site) == replicated_state(us.site)
+
+
+@pytest.mark.parametrize("path", [by_stream, by_full_sync])
+@pytest.mark.parametrize("is_name_taken", [False, True])
+async def test_another_accounts_deletion_in_a_third_region_does_not_bring_back_an_object(
+    sites, is_name_taken, path
+):
+    eu, us, ap = await connected(sites, "eu", "us", "ap")
+    await eu.create("met")
+    await eu.put("secret", "met")
+    await eu.site.send(us.site)
+    await eu.commit(commands.DeleteObject, "secret", bucket="met", bucket_name="met")
+    await remove_bucket(eu)
+    ap.site.gateway.clock.now_ms += 1000
+    await ap.site.commit(commands.CreateBucket, "met", "another owner", "", "ap")
+    await ap.put("secret", "met")
+    await ap.commit(commands.DeleteObject, "secret", bucket="met", bucket_name="met")
+    for region in (eu, us):
+        region.site.gateway.clock.now_ms += 2000
+    if is_name_taken:
+        await ap.site.send_changes(eu.site, [BucketChange("met")])
+    await ap.site.send_changes(eu.site, [RemovalChange(0, "met", "secret")])
+
+    await path(eu, us)
+    await deliver_all(eu, us, ap)
+
+    assert [each.bucket("met").owner_id for each in (eu, us, ap)] == ["another owner"] * 3
 
 
 @pytest.mark.parametrize("change", ["overwrite", "lock"])

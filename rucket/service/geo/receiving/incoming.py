@@ -49,6 +49,7 @@ from rucket.service.geo.permissions.dependencies import report_dependency, store
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
 from rucket.service.geo.receiving.admission import admit_changes
+from rucket.service.geo.receiving.known_changes import is_merged
 from rucket.service.geo.receiving.move_guard import must_keep_source
 from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
 from rucket.service.geo.receiving.renames import (
@@ -276,6 +277,11 @@ class IncomingChanges:
             command = msgspec.structs.replace(command, commit_id=self._new_id())
         return None
 
+    async def _commit_if_new(self, command: MergeAccessKey | MergeRemoval | MergeUser) -> Result:
+        if await self._context.index.look_up(is_merged, command):
+            return Result.TAKEN
+        return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
+
     async def _apply_buckets(self, batch: Batch, results: list[Result]) -> set[int]:
         """Merges the buckets and returns the indexes of those that must be retried later."""
         waiting = {
@@ -305,7 +311,7 @@ class IncomingChanges:
     async def _apply_user(self, change: SentUser | SentAccessKey) -> Result:
         if self._is_ahead(physical_ms_of(change.changed_hlc)):
             return Result.AHEAD
-        command: Record
+        command: MergeUser | MergeAccessKey
         if isinstance(change, SentUser):
             user_fields = change.name, change.user, change.changed_hlc, change.removed
             # Facts that this cluster version does not support are resent after the upgrade.
@@ -331,7 +337,7 @@ class IncomingChanges:
                 change.changed_hlc,
                 change.canonical_id,
             )
-        return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
+        return await self._commit_if_new(command)
 
     async def _apply_entities(self, batch: Batch, results: list[Result]) -> None:
         """Merges the entities of a batch that differ from the stored entities.
@@ -417,7 +423,7 @@ class IncomingChanges:
             change.version,
             change.tombstone,
         )
-        return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
+        return await self._commit_if_new(command)
 
     async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
         if sent.is_kept and not await self._drop_hidden_copy(state.name, sent):

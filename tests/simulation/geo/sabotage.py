@@ -15,6 +15,7 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
 from rucket.state.rules import user_commands, version_merging
+from rucket.state.versions import null_versions
 from rucket.wire.internode import region_server
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import RowsDisagreeError
@@ -89,6 +90,15 @@ def _whole_users() -> Iterator[None]:
         yield
 
 
+@contextmanager
+def _no_conflicts() -> Iterator[None]:
+    with (
+        replaced(version_merging, "had_seen", lambda *_: True),
+        replaced(null_versions, "had_seen", lambda *_: True),
+    ):
+        yield
+
+
 PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
     "what the log has let go of is left out": (
         Sabotage(partial(replaced, RegionStream, "_start_full_sync", _go_on_from_here)),
@@ -111,7 +121,7 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         PositionAheadError,
     ),
     "who writes last has always seen all": (
-        Sabotage(partial(replaced, version_merging, "had_seen", lambda *_: True)),
+        Sabotage(_no_conflicts),
         WriteLostError,
     ),
     "versions from elsewhere have no references": (

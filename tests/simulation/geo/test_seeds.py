@@ -15,7 +15,6 @@ SEEDS = (8, 13, 14, 17)
 SEEDS_FOR_BUGS = range(40)
 FOUND_SOON = {
     "deletions are forgotten once others have heard of them": 3,
-    "who writes last has always seen all": 12,
     "versions from elsewhere have no references": 1,
 }
 """A seed that finds a planted bug which most don't. It is tried first; the others count as well."""

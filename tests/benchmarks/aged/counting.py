@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from rucket.cli.main import main
+from rucket.disk.guarded_disk import GuardedDisk
 from rucket.disk.os_file import OsFile
 from rucket.jobs.reclaiming import missed_deletions
 from rucket.jobs.runner import Runner
@@ -31,6 +32,7 @@ KINDS = READS, ROWS, MESSAGES = "reads", "rows", "messages"
 SAVE_INTERVAL_S = 0.2
 
 _job = contextvars.ContextVar("job", default=OTHER)
+_is_listing = contextvars.ContextVar("is_listing", default=False)
 _counts = Counter()
 _unstarted = []
 
@@ -48,11 +50,26 @@ def _count(owner, name, kind, size_of=lambda _: 1):
 
     def counted(*arguments, **options):
         result = method(*arguments, **options)
-        _counts[_job.get(), kind] += size_of(result) or 1
+        if not _is_listing.get():
+            _counts[_job.get(), kind] += size_of(result) or 1
         _start_saving()
         return result
 
     setattr(owner, name, counted)
+
+
+def _leave_out_listings():
+    """A listing first reads its device's identity. The number of directories is fixed."""
+    list_directory = GuardedDisk.list_directory
+
+    def uncounted(*arguments):
+        token = _is_listing.set(True)
+        try:
+            return list_directory(*arguments)
+        finally:
+            _is_listing.reset(token)
+
+    GuardedDisk.list_directory = uncounted
 
 
 def _follow_jobs():
@@ -102,6 +119,7 @@ if __name__ == "__main__":
     _count(RemoteCommits, "commit", MESSAGES)
     for sender in ("_queue_read", "send_batch", "send"):
         _count(PeerLink, sender, MESSAGES)
+    _leave_out_listings()
     _follow_jobs()
     missed_deletions.SETTLED_S = 0  # The store is aged within seconds.
     os.register_at_fork(after_in_child=partial(_begin_child, Path(sys.argv.pop(1))))

@@ -108,6 +108,7 @@ def test_a_pooler_that_switches_to_an_unsafe_server_is_refused(connect, problem)
         url = pooler.url(primary.new_user())
         reader, writer = connect(url), connect(url)
         mark = _create(writer)
+        writer.count_missing_rows()  # Otherwise, the writer's next statement would be a read.
         reader.check()
         with Postgres(copy_of=primary, settings="fsync = off" * ("fsync" in problem)) as other:
             if "fsync" in problem:

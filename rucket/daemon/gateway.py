@@ -15,7 +15,7 @@ from rucket.cluster.placement import FragmentsPer
 from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import follow_device_flags
-from rucket.daemon.siblings import SIBLINGS
+from rucket.daemon.siblings import SIBLINGS, Port
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
 from rucket.daemon.tls_certificate import wait_for_certificate, watch_certificate
@@ -182,6 +182,7 @@ async def main(
     await server.stop(settings.server.gateway_drain_timeout_s)
     await SIBLINGS.await_drained(parts.context, drained_by_s)
     if region_server is not None:
+        SIBLINGS.leave_port(Port.REGIONS)
         await region_server.stop(settings.server.gateway_drain_timeout_s)
     if blob_server is not None:
         await blob_server.stop(settings.server.gateway_drain_timeout_s)

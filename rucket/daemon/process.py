@@ -160,8 +160,6 @@ class ChildProcess(ForkedProcess):
     """
 
     def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
-        if spec.role == "gateway":
-            SIBLINGS.bind_peer_port(spec.name, spec.settings.cluster)
         held = SIBLINGS.descriptors_of(spec.name)
         if spec.role != "gateway" or SIBLINGS.machine is None:
             held.add(held_descriptor)

@@ -1,10 +1,9 @@
 """What the gateways of one machine's nodes share, so that they act as one server.
 
-The machine's supervisor creates the sockets for clients, and each gateway inherits its own. The
-supervisor can therefore take a node off the port even if its processes are stuck on a disk and
-cannot be killed. A gateway starts to listen only when its node can serve requests.
-
-For the same reason, a node's supervisor creates each gateway's socket for the other nodes.
+The machine's supervisor creates all listening sockets of the gateways, and each gateway inherits
+its own. The supervisor can therefore take a node off the ports even if its processes are stuck on a
+disk and cannot be killed. The successor of a gateway listens on the same sockets. A gateway starts
+to accept clients only when its node can serve requests.
 """
 
 from __future__ import annotations
@@ -12,18 +11,17 @@ from __future__ import annotations
 import mmap
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NoReturn
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from rucket.daemon.machine_board import BoardLink, gateway_name
 from rucket.daemon.port_sharing import share_port
-from rucket.net.sockets.shared_ports import bind_shared
 from rucket.service.health_checks import HealthChecks
 from rucket.service.minority_reads import may_read_without_majority
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.config.cluster import ClusterSettings
     from rucket.daemon.child import StopSignal
     from rucket.daemon.machine_board import MachineBoard
     from rucket.net.http.server import HttpServer
@@ -33,6 +31,21 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S: Final = 0.1
 _LAYOUT_WAIT_S_MAX: Final = 10.0
+
+
+class Port(Enum):
+    """Who connects to a socket of a gateway. The console has a socket only for its clients."""
+
+    CLIENTS = auto()
+    NODES = auto()
+    REGIONS = auto()
+
+
+class Listeners(NamedTuple):
+    """The position of a gateway in the `DrainBarrier`, and the gateway's bound sockets."""
+
+    position: int
+    sockets: dict[Port, socket.socket]
 
 
 class DrainBarrier:
@@ -63,8 +76,7 @@ class Siblings:
     """
 
     def __init__(self) -> None:
-        self._listeners: Mapping[str, tuple[int, socket.socket]] = {}
-        self._peer_listeners: dict[str, socket.socket] = {}
+        self._listeners: Mapping[str, Listeners] = {}
         self._barrier: DrainBarrier | None = None
         self._board: MachineBoard | None = None
         self._node = ""
@@ -74,44 +86,36 @@ class Siblings:
     def prepare(
         self,
         node: str,
-        listeners: Mapping[str, tuple[int, socket.socket]],
+        listeners: Mapping[str, Listeners],
         barrier: DrainBarrier,
         board: MachineBoard,
     ) -> None:
         """Makes this process the supervisor of one of a machine's nodes.
 
         Args:
-            listeners: the position in `barrier` and the bound socket of each gateway, by name.
+            listeners: the sockets of each gateway, by its name.
         """
         self._listeners, self._barrier = listeners, barrier
         self._node, self._board, self.machine = node, board, BoardLink(board, node)
 
     def descriptors_of(self, child: str) -> set[int]:
         """Returns the descriptors that a child process must keep open."""
-        descriptors = {listener.fileno() for _, listener in self._listeners.values()}
-        if child in self._peer_listeners:
-            descriptors.add(self._peer_listeners[child].fileno())
-        return descriptors
+        return {each.fileno() for each in self._sockets_of(child).values()}
 
-    def bind_peer_port(self, gateway: str, cluster: ClusterSettings) -> None:
-        """Creates the socket on which a gateway that is about to start serves the other nodes.
+    def listener(self, port: Port) -> socket.socket | None:
+        """Returns a duplicate of this gateway's socket, if the gateway belongs to a machine."""
+        return None if self._board is None else self._own().sockets[port].dup()
 
-        Raises:
-            OSError: the address is in use.
-        """
+    def leave_port(self, port: Port) -> None:
+        """Takes this gateway off a port, although other processes still have its socket open."""
         if self._board is not None:
-            address = cluster.blob_bind_address
-            self._peer_listeners[gateway] = bind_shared(address.host, address.port)
+            stop_listening(self._own().sockets[port])
 
-    def peer_listener(self) -> socket.socket | None:
-        """Returns this gateway's socket for the other nodes, if it belongs to a machine."""
-        return None if self._board is None else self._peer_listeners[gateway_name()].dup()
-
-    def close_peer_port(self, gateway: str) -> None:
-        """Takes a gateway off the port for the other nodes, even if it is stuck on a disk."""
-        if (listener := self._peer_listeners.pop(gateway, None)) is not None:
-            stop_listening(listener)
-            listener.close()
+    def withdraw_dead(self, child: str) -> None:
+        """Sends nodes and regions to other gateways. Clients wait for the child's successor."""
+        for port, listener in self._sockets_of(child).items():
+            if port is not Port.CLIENTS:
+                stop_listening(listener)
 
     async def await_listener(
         self, context: GatewayContext, stop: StopSignal, has_layout: Callable[[], bool]
@@ -136,9 +140,8 @@ class Siblings:
             await context.tasks.sleep(_POLL_INTERVAL_S)
         while not (stop.is_set() or has_layout()) and context.clock.monotonic_s() < deadline_s:
             await context.tasks.sleep(_POLL_INTERVAL_S)
-        position, listener = self._own()
-        self._barrier.set_serving(position, is_serving=True)
-        return listener.dup()
+        self._barrier.set_serving(self._own().position, is_serving=True)
+        return self.listener(Port.CLIENTS)
 
     def share_port(self, context: GatewayContext, server: HttpServer) -> None:
         """Starts `rucket.daemon.port_sharing` for a gateway that has begun to listen."""
@@ -147,18 +150,18 @@ class Siblings:
         self._sharing = context.tasks.spawn_essential(sharing, "port-sharing")
 
     def stop_listening(self) -> None:
-        """Takes this gateway off the port, although other processes still have its socket open."""
+        """Takes this gateway off the port for clients, and keeps it from returning."""
         if self._sharing is not None:
             self._sharing.cancel()
         if self._board is not None:
             self._board.readiness[self._node, gateway_name()].clear()
-            stop_listening(self._own()[1])
+        self.leave_port(Port.CLIENTS)
 
     async def await_drained(self, context: GatewayContext, deadline_s: float) -> None:
         """Keeps this node available until the other gateways have finished their requests."""
         if self._barrier is None or self._board is None:
             return
-        self._barrier.set_serving(self._own()[0], is_serving=False)
+        self._barrier.set_serving(self._own().position, is_serving=False)
         # Ctrl-C reaches this node at the same time as the machine's supervisor.
         await context.tasks.sleep(_POLL_INTERVAL_S)
         while context.clock.monotonic_s() < deadline_s and (
@@ -166,7 +169,10 @@ class Siblings:
         ):
             await context.tasks.sleep(_POLL_INTERVAL_S)
 
-    def _own(self) -> tuple[int, socket.socket]:
+    def _sockets_of(self, child: str) -> Mapping[Port, socket.socket]:
+        return self._listeners[child].sockets if child in self._listeners else {}
+
+    def _own(self) -> Listeners:
         return self._listeners[gateway_name()]
 
 

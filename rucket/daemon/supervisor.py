@@ -154,7 +154,7 @@ class Supervisor(Supervision[ProcessSlot]):
     @override
     def _handle_exit(self, slot: ProcessSlot, code: int) -> None:
         self._abandon_at.pop(slot.name, None)
-        SIBLINGS.close_peer_port(slot.name)
+        SIBLINGS.withdraw_dead(slot.name)
         pid, failure = slot.pid, f"the {slot.name} process can't run"
         self._metrics.remove_live_gauges(slot.name)
         if not self._record_exit(slot, code):

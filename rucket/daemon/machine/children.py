@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.config.cluster import blob_address
 from rucket.daemon.child import notify_supervisor
 from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
 from rucket.daemon.machine.metadata_move import move_metadata
@@ -21,7 +22,7 @@ from rucket.daemon.process_slot import ProcessSlot, describe_exit
 from rucket.daemon.server import run_server
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.sibling_stores import describe_store
-from rucket.daemon.siblings import SIBLINGS, stop_listening
+from rucket.daemon.siblings import SIBLINGS, Listeners, Port, stop_listening
 from rucket.datadir.machine_records import RECORD_NAME
 from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
@@ -125,7 +126,7 @@ class Node(Child):
         self._gateways = gateways
         self._barrier = barrier
         self._board = board
-        self._listeners: dict[str, tuple[int, socket.socket]] = {}
+        self._listeners: dict[str, Listeners] = {}
 
     def start(
         self, settings: Settings, store: Store, plan: NodePlan, addresses: NodeAddresses, now: float
@@ -133,7 +134,7 @@ class Node(Child):
         """Starts the node's supervisor.
 
         Raises:
-            OSError: the system lacks the resources for another process.
+            OSError: an address is in use, or the system lacks the resources for another process.
         """
 
         def main(notify_ready: Callable[[], None]) -> ExitCode:
@@ -157,12 +158,28 @@ class Node(Child):
 
         self.plan = plan
         self._board.forget_node(self.name)
-        for name, (position, address) in self._gateways.items():
-            bound = bind_shared(
-                address.host, address.port, is_dual_stack=settings.server.dual_stack
+        internal = {Port.NODES: blob_address(addresses.peers[self.name])}
+        if settings.geo.is_enabled:
+            internal[Port.REGIONS] = settings.region_address
+        held: list[int] = []
+        for name, (position, public) in self._gateways.items():
+            own_addresses = {Port.CLIENTS: public, **({} if name == "console" else internal)}
+            listeners = self._listeners[name] = Listeners(position, {})
+            for port, address in own_addresses.items():
+                is_dual_stack = settings.server.dual_stack and port is Port.CLIENTS
+                listeners.sockets[port] = self._bind(address, is_dual_stack=is_dual_stack)
+                held.append(listeners.sockets[port].fileno())
+        self.fork(main, now, held)
+
+    def _bind(self, address: BindAddress, *, is_dual_stack: bool) -> socket.socket:
+        try:
+            return bind_shared(address.host, address.port, is_dual_stack=is_dual_stack)
+        except OSError as error:
+            self.refusal = (
+                f"can't listen on {address}: {error.strerror}. To fix this, stop the program that "
+                "uses the port, or configure a free address of this machine"
             )
-            self._listeners[name] = position, bound
-        self.fork(main, now, [each.fileno() for _, each in self._listeners.values()])
+            raise
 
     def kill(self, now: float) -> None:
         """See `ProcessSlot.kill`. Clients are sent to the other nodes at once."""
@@ -192,13 +209,13 @@ class Node(Child):
 
         The gateway listens again as soon as it finishes a check.
         """
-        for name, (_, listener) in self._listeners.items():
+        for name, listeners in self._listeners.items():
             own = self._board.readiness[self.name, name].read()
             is_frozen = own.is_listening and now - own.checked_s > SILENT_S
             if is_frozen and is_outdone(
                 Service.NOTHING, self._board.rivals_of((self.name, name)), now
             ):
-                stop_listening(listener)
+                stop_listening(listeners.sockets[Port.CLIENTS])
 
     def report_stuck_exits(self) -> None:
         """Wakes the node's supervisor if a gateway has died but is stuck on a disk."""
@@ -209,10 +226,11 @@ class Node(Child):
     def _close_listeners(self) -> None:
         self._board.forget_node(self.name, keeps_devices=True)
         while self._listeners:
-            _, (position, listener) = self._listeners.popitem()
+            _, (position, sockets) = self._listeners.popitem()
             self._barrier.set_serving(position, is_serving=False)
-            stop_listening(listener)
-            listener.close()
+            for listener in sockets.values():
+                stop_listening(listener)
+                listener.close()
 
 
 def serve_machine_metrics(

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.daemon.siblings import SIBLINGS, Port
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
@@ -138,6 +139,7 @@ async def serve_regions(
         region_identity(settings).server,
         idle_s=_IDLE_S,
         send_timeout_s=_SEND_TIMEOUT_S,
+        listener=SIBLINGS.listener(Port.REGIONS),
     )
 
 

@@ -34,11 +34,10 @@ from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
-from rucket.daemon.machine_board import gateway_name
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.sibling_stores import MachineSibling
-from rucket.daemon.siblings import SIBLINGS
+from rucket.daemon.siblings import SIBLINGS, Port
 from rucket.daemon.stuck_readers import watch_direct_writes
 from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
@@ -280,8 +279,8 @@ class ReplicaService:
 
     async def stop(self, timeout_s: float) -> None:
         """Finishes the requests in flight. Call this before closing the devices."""
+        SIBLINGS.leave_port(Port.NODES)
         await self.server.stop(timeout_s)
-        SIBLINGS.close_peer_port(gateway_name())
         self.tasks.close()
         self.index.close()
 
@@ -339,7 +338,7 @@ async def serve_replicas(
         tls,
         idle_s=4 * IDLE_S_MAX,
         send_timeout_s=_SEND_TIMEOUT_S,
-        listener=SIBLINGS.peer_listener(),
+        listener=SIBLINGS.listener(Port.NODES),
     )
     return ReplicaService(server, tasks, index)
 

@@ -16,6 +16,7 @@ a known root page, and a mismatch shows that the schema is damaged.
 
 from __future__ import annotations
 
+import logging
 import posixpath
 import sys
 from contextlib import closing, contextmanager, suppress
@@ -62,6 +63,8 @@ _BUSY_TIMEOUT_MS = 5000
 _WAL_RESET_THRESHOLD_BYTES = 64 * 1024 * 1024
 _WAL_KEPT_BYTES = 256 * 1024 * 1024
 _WAL_SHRINK_STEP_BYTES = 256 * 1024 * 1024
+_WAL_REPORTED_RATIO = 4
+"""A pinned WAL is reported at this multiple of the kept size, above that of a usual checkpoint."""
 _RESTART_BACKLOG_FRAMES_MAX = 16_384
 _CHECKPOINT_PASSES_MAX = 8
 _SMALL_BACKLOG_FRAMES = 1000
@@ -83,6 +86,8 @@ _COUNT_REFERENCED = " + ".join(
 )
 # In SQLite, values of all other types sort before BLOB values.
 _FIND_NON_BLOB_KEY = {table: f"SELECT 1 FROM t{table} WHERE key < x'' LIMIT 1" for table in Table}  # noqa: S608
+
+_logger = logging.getLogger(__name__)
 
 
 class _SqliteErrors:
@@ -360,6 +365,7 @@ class SqliteIndex(Index):
         self._file: File | None = None
         self.rows_bytes = 0
         self._is_wal_pinned = False
+        self._reported_backlog_bytes = 0
         self._is_wal_rewritten = False
         self._failure: OperatingError | None = None
         with _SqliteErrors(path):
@@ -520,6 +526,7 @@ class SqliteIndex(Index):
         for _ in range(_CHECKPOINT_PASSES_MAX):
             frames, checkpointed = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
             self._is_wal_pinned = frames - checkpointed > _RESTART_BACKLOG_FRAMES_MAX
+            self._report_backlog((frames - checkpointed) * _WAL_FRAME_BYTES)
             if frames * _PAGE_SIZE_BYTES <= self._wal_reset_threshold_bytes:
                 return
             if checkpointed - previously_checkpointed <= _SMALL_BACKLOG_FRAMES:
@@ -527,6 +534,24 @@ class SqliteIndex(Index):
             previously_checkpointed = checkpointed
         # If a long snapshot ended just before the restart, the writer would copy its whole backlog.
         self._should_restart_wal = not self._is_wal_pinned
+
+    def _report_backlog(self, size_bytes: int) -> None:
+        """Warns about a large WAL that cannot be checkpointed, and again whenever it has doubled.
+
+        A dead reader's lock cannot be broken safely. Removing the ``-shm`` file would also drop
+        the locks of a live reader, which may be invisible in another PID namespace.
+        """
+        if size_bytes < _WAL_REPORTED_RATIO * self._wal_kept_bytes:
+            self._reported_backlog_bytes = 0
+        elif size_bytes >= 2 * self._reported_backlog_bytes:
+            self._reported_backlog_bytes = size_bytes
+            _logger.warning(
+                "a reader keeps %s-wal from being reset, so the file has grown by %d MiB and grows "
+                "with every write. The reader may be a backup, a checkpoint, or a killed gateway "
+                "that waits for a hung disk. If a disk hangs, repair it or reboot the machine",
+                self._path,
+                size_bytes // (1024 * 1024),
+            )
 
     def shrink_wal(self) -> bool:
         """Frees some of the space that SQLite's WAL gained during a long snapshot.

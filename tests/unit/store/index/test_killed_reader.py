@@ -4,17 +4,22 @@ begins anew.
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
-from rucket.store.index.sqlite_index import SqliteIndex
+from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    import pytest
+
+MIB = 1024 * 1024
 _READER = """
 import sys
 from rucket.ports.index import Table
@@ -54,3 +59,27 @@ def test_a_killed_reader_pins_nothing(tmp_path: Path) -> None:
 
     assert pinned[-1] > pinned[-2] > pinned[-3]
     assert len(set(freed[1:])) == 1
+
+
+def test_a_pinned_wal_is_reported_whenever_it_has_doubled(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A killed process keeps its snapshot for as long as one of its threads waits for a disk."""
+    path = str(tmp_path / "index.db")
+    index = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 4)
+
+    def count_warnings(commit_count: int) -> int:
+        caplog.clear()
+        for _ in range(commit_count):
+            with index.transaction() as transaction:
+                transaction.put(Table.META, b"key", os.urandom(MIB // 10))
+            index.sync()
+        return caplog.text.count(f"a reader keeps {path}-wal from being reset")
+
+    with closing(index), closing(SqliteIndexReader(path)) as reader:
+        for _ in range(2):
+            assert count_warnings(15) == 0
+            with reader.snapshot() as snapshot:
+                snapshot.get(Table.META, b"key")
+                assert count_warnings(5) == 0
+                assert count_warnings(25) == 2

@@ -34,6 +34,7 @@ from rucket.observe.log import configure_logging, get_logger
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.store.reserve import Reserve
+from rucket.store.watermark_files import remove_gateway_watermarks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -76,7 +77,9 @@ def run_server(
         mark_takeover(settings.storage.data_dir)
         register_master_key(settings)
         write_members(settings)
-        if not settings.is_one_machine:  # The nodes of one machine share its supervisor's clock.
+        if settings.is_one_machine:  # Earlier gateways died with the previous holder of the lock.
+            remove_gateway_watermarks(OsDisk(), settings.storage.directory.watermarks)
+        else:  # The nodes of one machine share its supervisor's clock.
             start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
             node_id = settings.storage.directory.read_identity().node_id
             remember_mounts([settings.storage.data_dir], node_id)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model import layout
 from rucket.model.encoding.crc32c import crc32c
-from rucket.model.errors import DeviceError
+from rucket.model.errors import DeviceError, OperatingError
 from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
@@ -95,6 +95,18 @@ class WatermarkFile:
                 self._disk.remove(f"{self._directory}/{self._name}")
             self._file.close()
             self._file = None
+
+
+def remove_gateway_watermarks(disk: Disk, directory: str) -> None:
+    """Removes the files of all gateways, which must all be dead. This call blocks.
+
+    A killed gateway keeps its lock while one of its threads waits for a disk. If a file cannot be
+    removed, its watermark expires instead.
+    """
+    with contextlib.suppress(OSError, OperatingError):
+        for name in list_directory_or_empty(disk, directory, layout.WATERMARKS):
+            if name.startswith("gateway-"):
+                disk.remove(f"{directory}/{name}")
 
 
 @dataclass(slots=True)

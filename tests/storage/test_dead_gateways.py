@@ -92,11 +92,13 @@ def test_a_node_returns_after_its_supervisor_and_its_hanging_gateway_are_killed(
     with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
         machine = Machine(stack, tmp_path, [each.path for each in disks])
         gateway = _hang_gateway_of_second_node(machine, stack, disks[3])
+        (watermark,) = (disks[1].path / "node_data/run/leases").iterdir()
 
         gateway.parent().kill()
 
         _wait_for_log(machine, "node is ready", 4)
         assert not listening_sockets(stuck_threads(gateway)[0])
+        assert not watermark.exists()  # Its lock would delay garbage collection for hours.
         _verify_second_node(machine)
 
 

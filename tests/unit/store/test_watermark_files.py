@@ -18,6 +18,7 @@ from rucket.store.watermark_files import (
     WatermarkFiles,
     decode_watermark,
     encode_watermark,
+    remove_gateway_watermarks,
 )
 from tests.unit.fakes import FakeClock
 
@@ -142,3 +143,20 @@ def test_the_time_that_the_server_was_idle_does_not_make_a_process_unresponsive(
     awake_s = _SILENCE_S_MAX
     assert files.lowest_watermark_hlc() is None
     file.close()
+
+
+def test_a_start_removes_the_watermarks_of_gateways_but_not_of_backups(
+    tmp_path: Path, leases: WatermarkFiles
+) -> None:
+    directory = str(tmp_path / "leases")
+    remove_gateway_watermarks(OsDisk(), directory)  # The directory does not exist yet.
+    gateway = _lease(tmp_path, "dead")
+    backup = WatermarkFile(OsDisk(), directory, "backup-0123456789abcdef")
+    gateway.publish(3)
+    backup.publish(7)
+
+    remove_gateway_watermarks(OsDisk(), directory)
+
+    assert leases.lowest_watermark_hlc() == 7
+    gateway.close()
+    backup.close()

@@ -38,7 +38,7 @@ from rucket.state.regions.causality import (
     without_obsolete_marks,
 )
 from rucket.state.regions.returned_versions import record_if_returned
-from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
+from rucket.state.rows import TRANSFERS_ID, find_bucket, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
 from rucket.state.versions.late_versioning import add_derived_marker
@@ -108,6 +108,8 @@ def merge_version(
     new = command.metadata
     needs_versions = new.is_delete_marker or not new.is_null_version
     if newest_timestamp(new) >= hlc or (needs_versions and not statistics.versioning):
+        return Conflicted()
+    if _has_outdated_bucket_id(transaction, command):
         return Conflicted()
     location = Location(command.bucket_id, command.bucket_name, command.key)
     need = merge_need_of(transaction, location, new, is_hidden=command.winner is not None)
@@ -281,7 +283,7 @@ def merge_removal(
     has a lock that the deletion did not see. The result then has `existed` set.
     """
     location = Location(command.bucket_id, command.bucket_name, command.key)
-    if command.tombstone.hlc >= hlc:
+    if command.tombstone.hlc >= hlc or _has_outdated_bucket_id(transaction, command):
         return Conflicted()
     received = msgspec.structs.replace(command.tombstone, noted_hlc=hlc)
     previous = find_any_tombstone(transaction, *location.by_name, command.version)
@@ -289,6 +291,19 @@ def merge_removal(
     if previous is not None and previous.owner_id != received.owner_id:
         keep_both_deletions(transaction, location.by_name, command.version, previous, received)
     return outcome
+
+
+def _has_outdated_bucket_id(snapshot: Snapshot, command: MergeRemoval | MergeVersion) -> bool:
+    """Returns whether a bucket was created or renamed after the receiver looked up the name.
+
+    Versions are stored by bucket ID and tombstones by bucket name, so both must mean one bucket.
+    """
+    if cluster_version(snapshot) < GUARANTEES_VERSION:
+        return False
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is None:
+        return find_statistics(snapshot, command.bucket_id) is not None
+    return bucket.bucket_id != command.bucket_id
 
 
 def _apply_removal(

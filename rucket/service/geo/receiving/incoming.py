@@ -275,7 +275,14 @@ class IncomingChanges:
                 return outcome
             await self._context.tasks.sleep(_PAUSE_S)
             command = msgspec.structs.replace(command, commit_id=self._new_id())
+            if isinstance(command, MergeRemoval):
+                bucket_id = self._bucket_id_of(command.bucket_name)
+                command = msgspec.structs.replace(command, bucket_id=bucket_id)
         return None
+
+    def _bucket_id_of(self, name: str) -> int:
+        bucket = self._context.index.read(lambda rows: find_bucket(rows, name))
+        return _NO_BUCKET_ID if bucket is None else bucket.bucket_id
 
     async def _commit_if_new(self, command: MergeAccessKey | MergeRemoval | MergeUser) -> Result:
         if await self._context.index.look_up(is_merged, command):
@@ -414,10 +421,9 @@ class IncomingChanges:
             await self._context.commits.commit(command)
 
     async def _apply_removal(self, change: SentRemoval) -> Result:
-        bucket = self._context.index.read(lambda rows: find_bucket(rows, change.bucket_name))
         command = MergeRemoval(
             self._new_id(),
-            _NO_BUCKET_ID if bucket is None else bucket.bucket_id,
+            self._bucket_id_of(change.bucket_name),
             change.bucket_name,
             change.key,
             change.version,

@@ -26,7 +26,7 @@ def _merge(log, bucket_id, hlc, owner_id, seen=None):
 
 def test_a_deletion_applies_once_its_bucket_has_won_the_name(log):
     bucket_id = log.make_bucket()
-    _merge(log, 0, 1, "other")
+    _merge(log, bucket_id, 1, "other")
     assert find_tombstone(log.index, "bucket", "key") is None
 
     log.committed(DeleteBucket(log.new_id(), bucket_id, "bucket"))
@@ -36,8 +36,9 @@ def test_a_deletion_applies_once_its_bucket_has_won_the_name(log):
 
 
 def test_another_owners_deletion_does_not_displace_a_tombstone(log):
-    _merge(log, log.make_bucket(), 1, OWNER_ID)
-    _merge(log, 0, 2, "other")
+    bucket_id = log.make_bucket()
+    _merge(log, bucket_id, 1, OWNER_ID)
+    _merge(log, bucket_id, 2, "other")
 
     assert find_tombstone(log.index, "bucket", "key").hlc == 1
 

@@ -1,0 +1,62 @@
+"""A deletion applies to its own owner's bucket, and to no other bucket of the same name."""
+
+from dataclasses import replace
+
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.state.changes import BucketChange, RemovalChange
+from rucket.state.commands import MergeRemoval
+from rucket.state.rows import find_object
+from tests.unit.service.replicating_sites import settle
+from tests.unit.service.site_buckets import Interrupted, SiteBucket
+
+REMOVAL = RemovalChange(0, "bucket", "key")
+
+
+async def _receive_removal(sender, receiver, before_commit):
+    context = receiver.site.gateway
+    commits = Interrupted(context.commits, before_commit, MergeRemoval)
+    await IncomingChanges(replace(context, commits=commits)).apply(sender.site.batch_of([REMOVAL]))
+
+
+async def test_a_deletion_spares_a_bucket_that_is_renamed_before_the_commit(sites):
+    winner = await SiteBucket(await sites.add("eu")).create(owner="first")
+    loser = await SiteBucket(await sites.add("us")).create(owner="second")
+    bucket_id = loser.info.bucket_id
+    await loser.put()
+    await winner.put()
+    await winner.delete()
+
+    await _receive_removal(
+        winner, loser, lambda: winner.site.send_changes(loser.site, [BucketChange("bucket")])
+    )
+
+    assert loser.info.owner_id == "first"
+    assert find_object(loser.site.index, bucket_id, "key") is not None
+
+
+async def test_a_deletion_hides_no_version_whose_bucket_is_renamed_before_the_commit(sites):
+    eu, us, ap = [SiteBucket(await sites.add(name)) for name in ("eu", "us", "ap")]
+    await ap.create(owner="another owner")
+    await eu.create()
+    await eu.site.send(us.site)
+    version = await eu.put()
+    await ap.put()
+    await ap.delete()
+
+    await us.receive(eu.message(version), lambda: ap.site.send(us.site))
+
+    assert us.info.owner_id == "another owner"
+    assert us.hidden() == []
+
+
+async def test_a_deletion_reaches_a_bucket_that_arrives_before_the_commit(sites):
+    eu, us, ap = [SiteBucket(await sites.add(name)) for name in ("eu", "us", "ap")]
+    await eu.create()
+    await eu.put()
+    await eu.site.send(us.site)
+    await us.delete()
+
+    await _receive_removal(us, ap, lambda: eu.site.send(ap.site))
+    await settle(eu.site, us.site, ap.site)
+
+    assert [each.current() for each in (eu, us, ap)] == [None] * 3

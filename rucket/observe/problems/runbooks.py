@@ -336,11 +336,11 @@ RUNBOOKS: Final = {
         "regions.md#lost-object-data",
         "Do not remove any region, because it may hold the only copy. The affected region fetches "
         "the data automatically.",
-        "If the problem persists, run `rucket geo verify` to retry and to see the reason.",
+        "If the problem persists, run `rucket geo verify` to retry and see why.",
         "Check that the other regions are reachable and upgraded, that the affected region has "
         "free space, and that its `region-refetch` job is not paused.",
-        "If no region has the data, upload the object again or delete the version. The log of the "
-        "affected region names every such key.",
+        "If no region has the data, upload the object again or delete the version. Use "
+        "`rucket geo erase` for hidden versions. The affected region logs each key.",
     ),
     "RucketRegionComparisonOverdue": _runbook(
         "regions.md#results",

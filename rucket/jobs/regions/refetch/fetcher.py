@@ -16,6 +16,7 @@ from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.refetch import notes
 from rucket.service.suspect_blobs import commit_notes, suspect_note
 from rucket.state.rows import filter_referenced
+from rucket.state.versions.tombstones import conflict_winner
 
 if TYPE_CHECKING:
     from rucket.model.jobs.holds import Hold
@@ -139,7 +140,11 @@ class RefetchJob:
 
     async def _refetch(self, lost: LostVersion) -> str:
         """Returns why a version is still lost, or an empty string."""
-        subject = f"a version of {lost.key!r} in bucket {lost.bucket_name}"
+        location = lost.bucket_name, lost.key, lost.version
+        # A hidden version is not listed, and only `rucket geo erase` removes it.
+        is_hidden = await self._context.index.look_up(conflict_winner, *location) is not None
+        kind = "hidden version" if is_hidden else "version"
+        subject = f"a {kind} of {lost.key!r} in bucket {lost.bucket_name}"
         try:
             is_replaced = await self._fetcher.refetch(lost)
         except OperatingError as error:

@@ -176,6 +176,16 @@ class Contents:
             for row, (version, _) in self._version_rows(self._rows or {})
         }
 
+    def hidden_blob_ids(self):
+        """Returns the IDs of the blobs of each hidden version."""
+        return {
+            _version(*decode_history_key(key)[:2], conflict.metadata): {
+                each.blob_id for each in conflict.content.extents
+            }
+            for key, row in (self._rows or {}).get(Table.CONFLICTS, {}).items()
+            if (conflict := CONFLICT.decode(row.value)).is_hidden
+        }
+
     def has_overwritten(self, version, origin):
         """Whether a local write has replaced a null version from the region `origin`.
 
@@ -220,8 +230,4 @@ class Contents:
         self.buckets = set(names.values())
         self.locks = dict(decoded for _, decoded in self._version_rows(rows))
         self.versions = set(self.locks)
-        self.hidden = {
-            _version(*decode_history_key(key)[:2], conflict.metadata)
-            for key, row in rows[Table.CONFLICTS].items()
-            if (conflict := CONFLICT.decode(row.value)).is_hidden
-        }
+        self.hidden = set(self.hidden_blob_ids())

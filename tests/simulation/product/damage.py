@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from rucket.store.blobs.device_preparation import read_registry, record_forgotten
 from tests.simulation.product import claims
 from tests.simulation.product.disks import stored_blobs
@@ -104,7 +106,7 @@ async def corrupt_blob(deployment, region):
 
 
 async def delete_unrecoverable(deployment):
-    """Runs forever. Deletes the versions whose bytes no region has, as the manual advises."""
+    """Runs forever. Removes the versions whose bytes no region has, as the manual advises."""
     suspects = set()
     while True:
         await deployment.sleep(4.0)
@@ -116,8 +118,21 @@ async def delete_unrecoverable(deployment):
                 suspects.add(version)
                 if version in earlier:
                     await deployment.workload.delete(region, version.path, version.version_id)
+            for version in sorted(region.unreadable_versions(region.lost_blobs, is_hidden=True)):
+                peers = deployment.peers_of(region)
+                if any(_has_data(it, version) or _has_hidden_data(it, version) for it in peers):
+                    continue
+                suspects.add(version)
+                if version in earlier:
+                    request = json.dumps({"bucket": version.bucket, "key": version.key})
+                    await region.send("POST", "/_geo/conflicts/erase", request.encode())
 
 
 def _has_data(region, version):
     is_listed = version in region.contents.versions
     return is_listed and version not in region.unreadable_versions(region.lost_blobs)
+
+
+def _has_hidden_data(region, version):
+    unreadable = region.unreadable_versions(region.lost_blobs, is_hidden=True)
+    return version in region.contents.hidden - unreadable

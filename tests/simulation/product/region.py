@@ -224,12 +224,13 @@ class Region:
         is_open = self.has_started and self.has_caught_up and not self.is_closed
         return is_open and any(node.running_gateways() for node in self.nodes)
 
-    def unreadable_versions(self, lost_blobs):
-        """Returns the versions that need a lost blob that has not been stored again."""
+    def unreadable_versions(self, lost_blobs, *, is_hidden=False):
+        """Returns the listed or hidden versions that need a lost blob that is still missing."""
         missing = lost_blobs and lost_blobs - stored_blobs(self.nodes[0]).keys()
         if not missing:
             return set()
-        return {it for it, needed in self.contents.blob_ids().items() if needed & missing}
+        blob_ids = self.contents.hidden_blob_ids() if is_hidden else self.contents.blob_ids()
+        return {it for it, needed in blob_ids.items() if needed & missing}
 
     def pick_gateway(self):
         """Returns a running gateway, or None."""

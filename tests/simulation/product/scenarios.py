@@ -434,6 +434,20 @@ async def data_check_after_silent_corruption(deployment, workload):
     await _damage(deployment, workload, damage.corrupt_blob)
 
 
+@_scenario((1, 1), Feature.CORRUPTION)
+async def only_copy_of_a_hidden_version_is_damaged(deployment, workload):
+    damaged, other = deployment.regions.values()
+    _cut_off(deployment, damaged)
+    loser = await _put_version(workload, damaged, f"/{PLAIN}/key")
+    await deployment.sleep(1.0)
+    await workload.put(other, loser.path, 5000)
+    corruption = deployment.tasks.spawn(damage.corrupt_blob(deployment, damaged), "corruption")
+    await deployment.until(lambda: damaged.lost_blobs, "the corruption")
+    deployment.ways.cut.clear()
+    await deployment.until(lambda: loser in damaged.contents.hidden, "the conflict")
+    await corruption
+
+
 async def _return_after_the_purge(deployment, workload, take):
     home, old = deployment.regions.values()
     await home.require("PUT", "/retired")

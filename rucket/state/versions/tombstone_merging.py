@@ -40,10 +40,16 @@ _CARRIED_ATTRIBUTES: Final[tuple[str, ...]] = ("acl", "tags")
 
 
 def combined(snapshot: Snapshot, known: Tombstone | None, new: Tombstone) -> Tombstone:
-    """Returns the tombstone that replaces two tombstones of a version, in either order."""
+    """Returns the tombstone that replaces two tombstones of a version, in either order.
+
+    If the owners differ, the caller must add the earlier deletion with `with_deletions_of`.
+    """
     merged = merged_tombstones(known, new)
     if known is None or cluster_version(snapshot) < GUARANTEES_VERSION:
         return merged
+    if known.owner_id and new.owner_id and known.owner_id != new.owner_id:
+        # A bypass or a release in one owner's bucket must not lift a lock in the other bucket.
+        return max(known, new, key=lambda each: (each.hlc, each.owner_id))
     seen = dict(merged.seen)
     owners = sorted(_former_owners(known) | _former_owners(new))
     for name in (UNVERSIONED, LOST_ACL, LOST_TAGS, *owners):

@@ -60,3 +60,24 @@ async def test_a_deletion_reaches_a_bucket_that_arrives_before_the_commit(sites)
     await settle(eu.site, us.site, ap.site)
 
     assert [each.current() for each in (eu, us, ap)] == [None] * 3
+
+
+async def test_another_owners_release_does_not_lift_a_legal_hold(sites):
+    eu, us, ap = [SiteBucket(await sites.add(name)) for name in ("eu", "us", "ap")]
+    await eu.create()
+    held = await eu.put()
+    await eu.site.send(us.site)
+    await ap.create(owner="another owner")
+    released = await ap.put()
+    for region, version in ((us, held), (ap, released)):
+        await region.enable_lock()
+        await region.change(version, legal_hold=True)
+    await ap.change(released, legal_hold=False)
+    await ap.delete(released)
+    await eu.delete()
+    await eu.remove()
+
+    await ap.site.send_changes(eu.site, [REMOVAL])
+    await eu.site.send(us.site)
+
+    assert us.find(held) is not None

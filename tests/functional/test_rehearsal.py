@@ -462,7 +462,7 @@ def test_the_written_settings_restore_a_real_server(tmp_path, target, saved):
 
 
 @pytest.mark.slow
-def test_the_loser_of_a_conflict_is_read_back_unless_its_key_has_changed(tmp_path):
+def test_the_loser_of_a_conflict_is_read_back_even_if_its_key_has_changed(tmp_path):
     regions, keys = Regions(tmp_path), ("kept", "overwritten", "deleted")
     first, second = regions.servers.values()
     with ExitStack() as stack:
@@ -484,8 +484,8 @@ def test_the_loser_of_a_conflict_is_read_back_unless_its_key_has_changed(tmp_pat
 
     report = rehearse(tmp_path, {"backup": {"target": str(tmp_path / "target")}})
 
-    assert (report["status"], report["versions"]["verified_count"]) == ("incomplete", 3)
-    assert list(report["versions"]["not_checked"].values()) == [2]
+    assert (report["status"], report["versions"]["verified_count"]) == ("passed", len(keys) + 2)
+    assert report["versions"]["not_checked"] == {}
 
 
 @pytest.mark.slow

@@ -7,9 +7,10 @@ import socketserver
 import threading
 from contextlib import contextmanager, suppress
 
-from rucket.database.postgres.statements import APPEND
+from rucket.database.postgres.statements import APPEND, COUNTING_APPEND
 
-_PREPARATION = re.compile(rb"(rucket_\d+\0)" + re.escape(APPEND))
+_APPENDS = b"|".join(map(re.escape, (APPEND, COUNTING_APPEND)))
+_PREPARATION = re.compile(rb"(rucket_\d+\0)(?:%s)" % _APPENDS)
 _COMMITTED = b"SELECT 1\0Z\0\0\0\5I"
 """The end of the response to an append that has passed the fence and has been committed."""
 

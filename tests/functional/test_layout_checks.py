@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.support.cluster import QUICK_REBALANCING, Cluster
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
@@ -82,6 +83,10 @@ def test_an_operator_previews_a_conversion_follows_it_and_checks_disks(tmp_path:
         wait_until(
             lambda: (after := preview()["after"])["large_objects"] == "8+4" and after["usable"],
             "all nodes have reported their disks",
+        )
+        wait_until(
+            lambda: cluster.view("one")["cluster_version"] == NEWEST_CLUSTER_VERSION,
+            "the new cluster has activated its version",
         )
         plan = preview()
         assert (plan["pending_bytes"], plan["stored_change_bytes"]) == (8 * MIB, -12 * MIB)

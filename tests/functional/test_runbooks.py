@@ -40,6 +40,8 @@ _COMPLETED = {
     "admin session revoke --role-arn ARN": ["admin session revoke --role-arn {role_arn}"],
     "admin quota set BUCKET": ["admin quota set BUCKET --objects 100"],
     "admin replication status": ["admin replication status BUCKET"],
+    "geo away REGION": ["geo away REGION --yes"],
+    "geo away REGION --move-homes": ["geo away REGION --move-homes --yes"],
     "geo resolve": ["geo resolve keep BUCKET --yes"],
     "import abandon BUCKET": [f"{_IMPORT}abandoned", "import abandon abandoned"],
     "import objects": [f"{_IMPORT}imported --finish"],
@@ -144,7 +146,10 @@ def test_every_recommended_command_succeeds(mode, postgres, stack, tmp_path):
     values = {"other": other.endpoint, "role_arn": role["Role"]["Arn"], "event_id": event_id}
     require(server, "geo verify")
 
-    for command in sorted(recommended_commands(mode) - OWN_TESTS):
+    commands = sorted(recommended_commands(mode) - OWN_TESTS)
+    for command in sorted(commands, key=lambda each: each.startswith("geo away")):
+        if command.startswith("geo away"):
+            other.stop()
         for line in _COMPLETED.get(command, [command]):
             output = require(server, line.format_map(values))
             assert mode == EMBEDDED or not RAFT_TERMS.search(output), output

@@ -25,6 +25,7 @@ PLACEHOLDERS = {
     "BUCKET": "photos",
     "NAME": "scrub",
     "NODE": "two",
+    "REGION": "eu-central-1",
     "TARGET": "hook:webhook",
 }
 

@@ -430,8 +430,9 @@ class Store:
             self._resubmit_deletion(payload, error)
 
     def _refuse_all(self, payloads: Sequence[bytes], error: OperatingError) -> None:
-        _logger.error("the log is rejecting commands: %s", error)
-        self._refusing = isinstance(error, StorageFullError)
+        was_refusing, self._refusing = self._refusing, isinstance(error, StorageFullError)
+        if not (was_refusing and self._refusing):
+            _logger.error("the log is rejecting commands: %s", error)
         for payload in payloads:
             self._respond_refused(payload, error)
 

@@ -159,6 +159,25 @@ def test_a_full_log_has_room_for_removals(tmp_path: Path) -> None:
     assert isinstance(removed, Committed)
 
 
+async def test_a_full_log_is_reported_once_per_outage(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    class MissingReserve(_Reserve):
+        def release(self) -> bool:
+            return False
+
+    reserve = MissingReserve()
+    async with _running(tmp_path, reserve=reserve) as (store, _, _):
+        for outage in (1, 2):
+            reserve.is_needed = False
+            await store.commit(CreateBucket(_id(outage), f"bucket-{outage}", "owner"))
+            reserve.is_needed = True
+            for _ in range(3):
+                with pytest.raises(StorageFullError):
+                    await store.commit(DeleteObject(_id(9), 1, "key"))
+            assert caplog.text.count("the log is rejecting commands") == outage
+
+
 def test_one_of_many_conditional_creations_wins(tmp_path: Path) -> None:
     """If-None-Match: * is decided in the order of the log."""
 

@@ -25,6 +25,11 @@ _logger = logging.getLogger(__name__)
 class ShrinkableIndex(Protocol):
     """The part of `SqliteIndex` that frees space. All calls run in the writer's thread."""
 
+    @property
+    def wal_size_bytes(self) -> int:
+        """The file size of SQLite's WAL, as of the last flush."""
+        ...
+
     def count_pages(self) -> int:
         """Returns the size of the free pages that still use disk space."""
         ...
@@ -48,9 +53,18 @@ class SpaceReclaimer:
         self._poll_count = self._changed_poll = self._applied = 0
         self._state: object = None
         self._is_short = self._is_idle = self._is_shrinking = self._has_failed = False
+        self._is_log_short = False
+
+    def note_log_shortage(self) -> None:
+        """Requests a flush that trims the log and empties SQLite's WAL. Call this in any thread."""
+        self._is_log_short = True
 
     async def is_flush_due(self, applied: int) -> bool:
         """Returns whether to flush now, which trims the log. Call this at short intervals."""
+        if self._is_log_short:
+            self._is_log_short = False
+            self._index.limit_wal(0)  # The next measurement restores the limit.
+            return True
         self._poll_count += 1
         is_skipped = not self._is_short and self._poll_count % _POLLS_PER_CHECK != 1
         if is_skipped and applied == self._applied:
@@ -67,6 +81,8 @@ class SpaceReclaimer:
             self._applied, self._changed_poll = applied, self._poll_count
         is_idle = self._poll_count - self._changed_poll >= _IDLE_POLL_COUNT
         wal_bytes = max(budget.available_bytes(Purpose.DATA), budget.reserve_bytes) // 4
+        # SQLite's WAL can be reset only if the database file has space for its new pages.
+        wal_bytes = min(wal_bytes, (budget.free_bytes + self._index.wal_size_bytes) // 2)
         self._index.limit_wal(min(wal_bytes, budget.working_bytes) if is_idle else wal_bytes)
         self._is_short = budget.is_tight or not budget.allows(Purpose.BACKGROUND)
         # While space is ample, the next writes may as well reuse the free pages.

@@ -7,6 +7,7 @@ import random
 import shutil
 import subprocess
 import tarfile
+import time
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from itertools import count
@@ -179,6 +180,54 @@ def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildabl
         server.start()
         client = connect(server.endpoint, ALICE)
         assert client.get_object(Bucket="bucket", **kept)["Body"].read() == body
+
+
+def test_deletes_continue_if_the_only_log_segment_is_full_and_no_space_is_free(tmp_path):
+    def segments():
+        return sorted((server.data_dir / "wal").glob("*.wal"))
+
+    def delete_next():
+        wait_until(partial(is_deleted, client, [objects.pop()]), "deletes continue", timeout_s=30)
+
+    def leave_free(size_bytes):
+        with (disk / f"ballast-{next(_numbers)}").open("wb") as ballast:
+            if (excess_bytes := shutil.disk_usage(disk).free - size_bytes) > 0:
+                os.posix_fallocate(ballast.fileno(), 0, excess_bytes)
+
+    def restart_without_reserve():
+        server.stop()
+        release_held_space(server)
+        for path in [server.data_dir / "reserve", *server.data_dir.glob("wal/spare-*")]:
+            path.unlink(missing_ok=True)
+        leave_free(3 * MIB // 2)
+        server.start()
+
+    with ExitStack() as stack:
+        disk, server, client = server_on(stack, tmp_path, 64)
+        server.stop()
+        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
+        server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
+        server.start()
+        fill(connect(server.endpoint, ALICE), 8000)
+        restart_without_reserve()
+        wait_until(lambda: len(segments()) == 1, "the log is trimmed", timeout_s=20)
+        restart_without_reserve()
+        client = connect(server.endpoint, ALICE)
+        objects = versions(client)
+        for _ in range(20):  # SQLite's WAL grows.
+            delete_next()
+        while not any(segments()[-1].read_bytes()[-4096:]):
+            leave_free(3 * MIB // 2)
+            delete_next()
+        time.sleep(2)  # The index returns its free pages.
+        leave_free(0)
+
+        for _ in range(600):
+            delete_next()
+
+        server.kill()
+        server.start()
+        assert versions(connect(server.endpoint, ALICE)) == objects
 
 
 def test_a_cluster_recovers_its_space_without_a_restart(tmp_path):

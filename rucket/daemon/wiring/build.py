@@ -277,6 +277,10 @@ def build_node(
     tasks = AsyncioTasks(_NODE_THREAD_COUNT)
     prefetch_tasks = AsyncioTasks(prefetching.THREAD_COUNT)
     sync = settings.storage.sync.strategy(settings.storage.sync.metadata)
+
+    def report_shortage() -> None:
+        reclaimer.note_log_shortage()
+
     log = Wal(
         disk,
         directory.log,
@@ -289,6 +293,7 @@ def build_node(
         observer=WalMetrics(),
         # A single server releases the reserve only for deletes, but a node cannot refuse a record.
         free_space=reserve.release if cluster.is_enabled else lambda: False,
+        report_shortage=report_shortage,
     )
     backlog = BacklogLimit(log, space.budget)
     streams = StreamLogRetention(
@@ -310,6 +315,7 @@ def build_node(
             lease,
             streams.first_needed,
             reserve.release,
+            report_shortage,
             # The voters of one machine share a system clock, so they cannot correct each other.
             GUARDED_CLOCK if settings.is_one_machine else None,
             (lambda _: None) if machine is None else machine.record_position,
@@ -317,6 +323,7 @@ def build_node(
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
         sqlite_index = SqliteIndex(directory.index, disk)
+    reclaimer = SpaceReclaimer(space, sqlite_index, tasks)
     index = ChangeTrackingIndex(sqlite_index, row_versions)
     has_deferred_sync = sync.mode is not SyncMode.ALWAYS
     cursors = LogCursors(disk, directory.log_cursors)
@@ -358,7 +365,7 @@ def build_node(
         member=member,
         reserve=reserve,
         shrink_index_wal=sqlite_index.shrink_wal,
-        reclaimer=SpaceReclaimer(space, sqlite_index, tasks),
+        reclaimer=reclaimer,
     )
 
 

@@ -124,6 +124,7 @@ def build_member_log(
     lease: ReadLease,
     first_undelivered: Callable[[], int | None],
     release_reserve: Callable[[], bool],
+    report_shortage: Callable[[], None],
     timestamp_clock: Clock | None = None,
     before_apply: Callable[[int], None] = lambda _: None,
 ) -> ReplicatedLogParts:
@@ -140,7 +141,15 @@ def build_member_log(
     paths = SnapshotPaths(directory.incoming_snapshot, directory.checkpoints, directory.log)
 
     def create_raft_log() -> Wal:
-        return Wal(disk, directory.raft_log, tasks, clock, random, free_space=release_reserve)
+        return Wal(
+            disk,
+            directory.raft_log,
+            tasks,
+            clock,
+            random,
+            free_space=release_reserve,
+            report_shortage=report_shortage,
+        )
 
     ports = ReplicatedLogPorts(
         disk,

@@ -575,6 +575,11 @@ class SqliteIndex(Index):
             self._connection.pragma("journal_size_limit", -1)
         return True
 
+    @property
+    def wal_size_bytes(self) -> int:
+        """The file size of SQLite's WAL, as of the last call to `sync`."""
+        return self._wal_size_bytes
+
     def limit_wal(self, size_bytes: int) -> None:
         """Sets the size at which SQLite's WAL is reset, even if writers have to wait."""
         self._wal_limit_bytes = size_bytes

@@ -26,6 +26,8 @@ SUFFIX = ".wal"
 _TEMPORARY_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _ON_DEMAND_SIZE_BYTES = 4 * 1024 * 1024
+_KEPT_FREE_BYTES = 512 * 1024
+"""The space that a reduced segment leaves for the index, which must still apply the records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,7 @@ class SegmentFiles:
         self._disk = disk
         self._directory = directory
         self._segment_size_bytes = round_up_to_block(segment_size_bytes)
+        self._on_demand_bytes = min(self._segment_size_bytes, _ON_DEMAND_SIZE_BYTES)
         self._spare_count = 0
 
     def prepare(self) -> list[str]:
@@ -134,12 +137,24 @@ class SegmentFiles:
 
     def create_spare_on_demand(self, needed_bytes: int) -> SpareSegment:
         """Creates a small spare segment quickly, because a writer is waiting for it."""
-        return self._create_spare(
-            max(
-                min(self._segment_size_bytes, _ON_DEMAND_SIZE_BYTES),
-                BLOCK_SIZE_BYTES + needed_bytes,
-            )
-        )
+        return self._create_spare(max(self._on_demand_bytes, BLOCK_SIZE_BYTES + needed_bytes))
+
+    def create_reduced_spare(self, needed_bytes: int, *, is_trimmed: bool) -> SpareSegment | None:
+        """Creates a spare segment from half of the free space, after the usual size did not fit.
+
+        Args:
+            is_trimmed: Whether only one segment remains. That segment cannot be removed before it
+                has a successor, so the spare may use the last free blocks.
+
+        Returns:
+            None if no smaller segment fits.
+        """
+        free_bytes = self._disk.free_bytes(self._directory)
+        size_bytes = max(round_up_to_block(free_bytes // 2), BLOCK_SIZE_BYTES + needed_bytes)
+        usable_bytes = free_bytes if is_trimmed else free_bytes - _KEPT_FREE_BYTES
+        if size_bytes > min(usable_bytes, self._on_demand_bytes):
+            return None
+        return self._create_spare(size_bytes)
 
     def preallocate_spare(self) -> SpareSegment:
         """Creates a spare segment before it is needed. The segment is smaller on a small disk.
@@ -180,6 +195,11 @@ class SegmentFiles:
             self._disk.remove(path)
             raise
         return SpareSegment(file, path, size_bytes)
+
+    def discard_spare(self, spare: SpareSegment) -> None:
+        """Frees the space of a spare that will not be used."""
+        spare.file.close()
+        self._disk.remove(spare.path)
 
     def activate_spare(self, spare: SpareSegment, header: SegmentHeader) -> None:
         """Durably turns a spare into a segment.

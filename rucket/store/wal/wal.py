@@ -86,6 +86,8 @@ class Wal(Log):
         segment_size_bytes: Size of new segments. A segment is enlarged if a batch does not fit.
         segment_age_s: A segment of this age is rolled over at the next write.
         free_space: Called if a new segment does not fit. Returns whether it has freed any space.
+        report_shortage: Called in any thread after a rollover that failed for lack of space, or
+            that had to use a reduced segment.
 
     Attributes:
         synced_sequence_number: The newest entry that is known to be durable.
@@ -104,8 +106,10 @@ class Wal(Log):
         sync: SyncStrategy = ALWAYS,
         observer: WalMetrics | None = None,
         free_space: Callable[[], bool] = lambda: False,
+        report_shortage: Callable[[], None] = lambda: None,
     ) -> None:
         self._free_space = free_space
+        self._report_shortage = report_shortage
         self._directory = directory
         self._tasks = tasks
         self._clock = clock
@@ -191,13 +195,32 @@ class Wal(Log):
             previous_chain=self._end.chain,
         )
         spare, self._spare = self._spare, None
-        if spare is None or spare.size_bytes < BLOCK_SIZE_BYTES + needed_bytes:
+        if spare is not None and spare.size_bytes < BLOCK_SIZE_BYTES + needed_bytes:
+            self._files.discard_spare(spare)
+            spare = None
+        try:
+            spare = spare or self._create_spare(needed_bytes)
+        except StorageFullError:
             try:
-                spare = self._files.create_spare_on_demand(needed_bytes)
-            except StorageFullError:
-                if not self._free_space():
+                is_trimmed = len(self._segments) <= 1
+                spare = self._files.create_reduced_spare(needed_bytes, is_trimmed=is_trimmed)
+                if spare is None:
                     raise
-                spare = self._files.create_spare_on_demand(needed_bytes)
+                self._switch_to(spare, header)
+            finally:
+                self._report_shortage()  # A flush can now remove the previous segment.
+        else:
+            self._switch_to(spare, header)
+
+    def _create_spare(self, needed_bytes: int) -> SpareSegment:
+        try:
+            return self._files.create_spare_on_demand(needed_bytes)
+        except StorageFullError:
+            if not self._free_space():
+                raise
+            return self._files.create_spare_on_demand(needed_bytes)
+
+    def _switch_to(self, spare: SpareSegment, header: SegmentHeader) -> None:
         self._files.activate_spare(spare, header)
         if self._file is not None:
             self._file.close()

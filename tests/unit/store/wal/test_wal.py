@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, ClassVar
 
 import pytest
@@ -239,6 +239,76 @@ def test_a_full_disk_refuses_and_recovers(tmp_path: Path) -> None:
     assert entries == [b"fits", bytes(4)]
     assert len(refused) == 1
     assert len(_replayed(_reopened(tmp_path))) == 2
+
+
+class _SmallDisk(OsDisk):
+    """Holds `size_bytes` in one directory."""
+
+    def __init__(self, directory: Path, size_bytes: int) -> None:
+        super().__init__()
+        self._directory, self._size_bytes = directory, size_bytes
+
+    def free_bytes(self, path: str) -> int:  # noqa: ARG002
+        return self._size_bytes - sum(each.stat().st_size for each in self._directory.iterdir())
+
+    def create(self, path: str) -> OsFile:
+        file, disk = super().create(path), self
+
+        class LimitedFile:
+            def __getattr__(self, name: str) -> object:
+                return getattr(file, name)
+
+            def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
+                if offset + sum(map(len, buffers)) - file.size_bytes() > disk.free_bytes(path):
+                    raise StorageFullError("no space")
+                file.write_at(offset, buffers)
+
+        return LimitedFile()  # type: ignore[return-value]
+
+
+async def test_the_last_free_blocks_let_the_only_segment_be_trimmed(tmp_path: Path) -> None:
+    disk = _SmallDisk(tmp_path, _SEGMENT_SIZE_BYTES + 8192)
+    async with _running(tmp_path, disk) as (wal, applied):
+        for number in range(1, 101):
+            wal.submit(b"%d" % number)
+            await applied.settled(number)
+            wal.discard_before(number)
+
+    assert not applied.refused
+    assert _replayed(_reopened(tmp_path), after=99) == [b"100"]
+
+
+async def test_reduced_segments_leave_space_for_the_index(tmp_path: Path) -> None:
+    disk, tasks, shortages = _SmallDisk(tmp_path, 7 << 20), AsyncioTasks(1), []
+    wal = Wal(
+        disk,
+        str(tmp_path),
+        tasks,
+        SystemClock(),
+        SystemRandom(),
+        report_shortage=lambda: shortages.append(wal.size_bytes()),
+    )
+    wal.open()
+    with suppress(StorageFullError):
+        while True:
+            await wal.append([bytes(200_000)])
+    tasks.close()
+    wal.close()
+
+    assert [size_bytes >> 10 for size_bytes in shortages] == [5632, 6400, 6400]
+    assert disk.free_bytes("") == 768 << 10
+
+
+async def test_a_spare_that_is_too_small_for_a_batch_is_removed(tmp_path: Path) -> None:
+    async with _running(tmp_path) as (wal, applied):
+        wal.submit(bytes(_SEGMENT_SIZE_BYTES * 3 // 4))
+        await applied.settled(1)
+        await wal._spare_task  # type: ignore[misc]
+        (spare,) = tmp_path.glob("spare-*")  # noqa: ASYNC240
+        wal.submit(bytes(2 * _SEGMENT_SIZE_BYTES))
+        await applied.settled(2)
+
+    assert not spare.exists()
 
 
 async def _write(directory: Path, payload: bytes) -> None:

@@ -11,7 +11,7 @@ from tests.support.clients import regional_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import SECRET
-from tests.support.server import RucketProcess, free_ports
+from tests.support.server import RucketProcess, free_ports, start_together
 
 NAMES = ("us-east-1", "eu-central-1", "ap-south-1")
 
@@ -29,17 +29,17 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
     entries = [f"{name}=127.0.0.1:{port}" for name, port in zip(NAMES, free_ports(3), strict=True)]
     large = os.urandom(2 * 1024 * 1024)
 
-    def start(name, regions):
+    def start(names, regions):
         geo = {"regions": regions, "secret": SECRET}
-        server = RucketProcess(
-            tmp_path / name, {"server": {"region": name, "workers": 1}, "geo": geo}
-        )
-        stack.callback(server.kill)
-        server.start()
-        return server, regional_client(server, name)
+        servers = [
+            RucketProcess(tmp_path / name, {"server": {"region": name, "workers": 1}, "geo": geo})
+            for name in names
+        ]
+        start_together(servers, stack)
+        return [(server, regional_client(server, server.region)) for server in servers]
 
     with ExitStack() as stack:
-        (us, us_s3), (eu, eu_s3), (ap, ap_s3) = (start(name, entries) for name in NAMES)
+        (us, us_s3), (eu, eu_s3), (ap, ap_s3) = start(NAMES, entries)
         us_s3.create_bucket(Bucket="bucket")
         us_s3.put_object(Bucket="bucket", Key="deleted", Body=b"x")
         wait_until(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
@@ -57,7 +57,7 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         us.kill()
         assert _geo(us, "verify").returncode == 3
         eu.stop()
-        (eu, _), (ap, ap_s3) = (start(name, entries[1:]) for name in NAMES[1:])
+        (eu, _), (ap, ap_s3) = start(NAMES[1:], entries[1:])
         wait_until(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")
         assert ap_s3.get_object(Bucket="bucket", Key="large")["Body"].read() == large
         wait_until(lambda: "equal (" in _geo(ap, "status").stdout, "the status shows the result")

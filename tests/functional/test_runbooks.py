@@ -42,6 +42,7 @@ _COMPLETED = {
     "admin replication status": ["admin replication status BUCKET"],
     "geo away REGION": ["geo away REGION --yes"],
     "geo away REGION --move-homes": ["geo away REGION --move-homes --yes"],
+    "geo erase": ["geo erase BUCKET --yes"],
     "geo resolve": ["geo resolve keep BUCKET --yes"],
     "import abandon BUCKET": [f"{_IMPORT}abandoned", "import abandon abandoned"],
     "import objects": [f"{_IMPORT}imported --finish"],

@@ -43,7 +43,8 @@ def check_encryption_keys(settings: Settings) -> None:
         OperatingError: the key registry cannot be read.
     """
     registry = KeyRegistry(OsDisk(), settings.storage.directory.key_registry)
-    registry.check(settings.storage.encryption.key_ring())
+    has_peers = settings.cluster.is_enabled and not settings.is_one_machine
+    registry.check(settings.storage.encryption.key_ring(), has_peers=has_peers)
     vault = settings.storage.encryption.vault
     if vault.key_service() is not None:
         vault.read_token()

@@ -29,6 +29,11 @@ if TYPE_CHECKING:
 
 KEY_REGISTRY_FORMAT_VERSION: Final = 1
 _ID_LENGTH: Final = 16
+_MISTAKEN_KEY_HINT: Final = (
+    ". If this node was started with the missing key by mistake, run `rucket admin master-key "
+    "list` on another node. If the key is not listed, or is pending with 0 rows, delete that file "
+    "on this node only and start the node again"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +101,12 @@ class KeyRegistry:
         """Returns the IDs of the registered keys, oldest first. Raises like `read`."""
         return [bytes.fromhex(key.id) for key in self.read()]
 
-    def check(self, ring: KeyRing | None) -> None:
+    def check(self, ring: KeyRing | None, *, has_peers: bool = False) -> None:
         """Checks that every registered key is in `ring`.
+
+        Args:
+            has_peers: whether other nodes can confirm that a key is unused. A node on a new disk
+                registers even a wrong key, and needs a majority to unregister that key.
 
         Raises:
             ConfigurationError: a registered key is not configured.
@@ -111,7 +120,7 @@ class KeyRegistry:
                 f"{', '.join(missing)}, which is not configured (configured keys: "
                 f"{', '.join(configured) or 'none'}). Provide the missing key through key_file, "
                 "master_key or previous_keys. The required keys are listed in the file "
-                f"{self._path}"
+                f"{self._path}{_MISTAKEN_KEY_HINT if has_peers else ''}"
             )
 
     def add(self, key_id: bytes, now_ms: int) -> None:

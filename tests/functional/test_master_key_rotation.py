@@ -8,13 +8,15 @@ from contextlib import ExitStack
 
 import pytest
 
+from rucket.datadir.key_registry import KeyRegistry
+from rucket.disk.os_disk import OsDisk
 from rucket.service.encryption.key_ring import MasterKey
 from tests.support.clients import client_of
 from tests.support.cluster import Cluster
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import Regions
-from tests.support.server import RucketProcess
+from tests.support.server import RucketProcess, ServerProcessError, start_together
 
 OLD, NEW, OTHER = "11" * 32, "22" * 32, "33" * 32
 OLD_ID, NEW_ID = (MasterKey(bytes.fromhex(key)).key_id.hex() for key in (OLD, NEW))
@@ -41,6 +43,14 @@ def _await_keys(server, expected):
         return {key["id"]: (key["state"], key["rows"]) for key in keys} == expected
 
     wait_until(matches, f"the keys are {expected}")
+
+
+def _registry_path(server):
+    return server.data_dir / "keys" / "encryption.json"
+
+
+def _required_keys(server):
+    return [key.id for key in KeyRegistry(OsDisk(), str(_registry_path(server))).read()]
 
 
 def _await_done(server):
@@ -86,11 +96,13 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
 
         # A replacement disk has no key registry that would refuse an outdated configuration.
         first.stop()
-        (first.data_dir / "keys" / "encryption.json").unlink()
+        _registry_path(first).unlink()
         _configure(first, OLD)
         first.spawn()
         _await_keys(first, {NEW_ID: ("active", 21), OLD_ID: ("pending", 0)})
         assert not first.is_ready()
+        # The gateway reports `pending` from its configuration, possibly before maintenance starts.
+        wait_until(lambda: not _required_keys(first), "the node releases the outdated key")
         _restart(first, NEW)
         write_and_read()
 
@@ -107,6 +119,39 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
         _restart(restored, NEW)
         body = client_of(restored).get_object(Bucket="bucket", Key="key-0")["Body"]
         assert body.read() == objects["key-0"]
+
+
+@pytest.mark.slow
+def test_a_node_that_stopped_before_it_released_a_wrong_key_explains_how_to_start(tmp_path):
+    cluster = Cluster(tmp_path)
+    first, *others = servers = list(cluster.servers.values())
+    with ExitStack() as stack:
+        for server in servers:
+            _configure(server, NEW)
+        cluster.start(stack)
+        client_of(first).create_bucket(Bucket="bucket")
+        client_of(first).put_object(Bucket="bucket", Key="key", Body=b"data")
+        _await_keys(first, {NEW_ID: ("active", 1)})
+        for server in servers:
+            server.stop()
+
+        # Without a majority, the node cannot confirm that no object needs the wrong key.
+        _registry_path(first).unlink()
+        _configure(first, OLD)
+        first.spawn()
+        first.wait_live()
+        first.stop()
+        start_together(others, stack)
+
+        _configure(first, NEW)
+        with pytest.raises(ServerProcessError, match="delete that file on this node only"):
+            first.start()
+        _await_keys(others[0], {NEW_ID: ("active", 1)})
+        _registry_path(first).unlink()
+        first.start()
+
+        assert _required_keys(first) == [NEW_ID]
+        assert client_of(first).get_object(Bucket="bucket", Key="key")["Body"].read() == b"data"
 
 
 @pytest.mark.slow

@@ -45,6 +45,7 @@ def test_a_key_that_is_listed_is_needed(register: KeyRegistry) -> None:
         assert _id(1).hex() in str(caught.value)
         assert str(caught.value).startswith("storage.encryption: ")
         assert "key_file, master_key or previous_keys" in str(caught.value)
+        assert "delete" not in str(caught.value)
     assert register.read() == (RegisteredKey(_id(1).hex(), 5),)
 
 

@@ -324,8 +324,9 @@ async def restore_cluster(
             that it encrypts, instead of refusing the restore.
 
     Raises:
-        ConfigurationError: the store is not empty, or lacks an encryption key that the backup
-            needs. Nothing was changed in either case.
+        ConfigurationError: the store is not empty, or lacks the backup's sealing key. Nothing was
+            changed in either case.
+        EncryptionKeyError: a master key is missing. The restore can be resumed with that key.
         OperatingError: a read or write failed. The restore can be run again.
     """
     async with loaded_rows(settings, context, target, backup, progress, host) as index:

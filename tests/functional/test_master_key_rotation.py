@@ -113,7 +113,11 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
         refused = run_rucket("restore", backups, "-c", str(restored.config_path))
         assert refused.returncode != 0
         assert OLD_ID in refused.stderr
-        _restart(restored, NEW, OLD)
+        restored.stop()
+        _configure(restored, NEW, OLD)
+        restored.spawn()
+        restored.wait_live()
+        assert not restored.is_ready()  # The store refuses clients until the restore has finished.
         assert run_rucket("restore", backups, "-c", str(restored.config_path)).returncode == 0
         _await_keys(restored, {NEW_ID: ("active", 3), OLD_ID: ("unused", 0)})
         _restart(restored, NEW)

@@ -169,7 +169,8 @@ class Restore:
         """Runs the restore, resuming an interrupted restore of the same backup.
 
         Raises:
-            ConfigurationError: The cluster is not empty or lacks a key. Nothing was changed.
+            ConfigurationError: The cluster is not empty. Nothing was changed.
+            EncryptionKeyError: A master key is missing. Add the key and run the restore again.
             OperatingError: A read or write failed. Run the restore again.
         """
         run = self._context.tasks.run_blocking

@@ -73,9 +73,14 @@ class MachineView(msgspec.Struct, frozen=True):
         return [each for each in self.disks if each.state.is_member]
 
     @property
+    def stopped_nodes(self) -> list[str]:
+        """The nodes that cannot run, because the disk with their metadata has failed."""
+        return [it.node for it in self.members if it.has_metadata and not it.state.is_working]
+
+    @property
     def may_lack_majority(self) -> bool:
         """Whether so many disks with metadata have failed that no leader may be elected."""
-        return sum(each.has_metadata and not each.state.is_working for each in self.members) > 1
+        return len(self.stopped_nodes) > 1
 
 
 class NodeProgress(msgspec.Struct, frozen=True):

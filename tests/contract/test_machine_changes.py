@@ -4,11 +4,12 @@ import itertools
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.contract.modes import BUCKET, LARGE, WAIT_S, Machine
+from tests.contract.modes import BUCKET, LARGE, LARGE_TEXT, WAIT_S, Machine
 from tests.support.polling import wait_until
 from tests.support.removable_disks import Disk, can_mount
 from tests.support.server import ServerProcessError
@@ -313,3 +314,21 @@ def test_a_machine_with_many_disks_survives_two_failures(tmp_path, stack):
 
     machine.verify()
     machine.write(3)
+
+
+@needs_mounts
+def test_objects_that_lack_the_fragment_of_a_full_disk_survive_another_disk(tmp_path, stack):
+    machine = Machine(tmp_path, stack, size_mib=256).populate()
+    with (machine.disks[1].path / "other").open("wb", buffering=0) as file:
+        while machine.disks[1].used_share < 0.96:
+            file.write(bytes(_MIB))
+    _await_states(machine, data2="full")
+    for size_bytes in (LARGE, LARGE_TEXT):  # Compressed objects have their own read path.
+        machine.retry(partial(machine.put, machine.client(), f"full-{size_bytes}", size_bytes))
+
+    machine.disks[0].pull()  # This stops the node that also owns the fourth disk.
+    _await_states(machine, data1="failed")
+
+    machine.verify()
+    machine.restart()
+    machine.verify()

@@ -53,6 +53,7 @@ from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_b
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
+    from rucket.cluster.fragments.stranded_disks import StrandedDisks
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blob_streams import TransferBudget
@@ -119,6 +120,7 @@ class ReplicatedBlobs(Blobs):
     Args:
         local: The local blob store.
         budget: Limits the buffers for erasure-coded blobs. None means no limit.
+        stranded: The last resort for reads on one machine.
     """
 
     def __init__(
@@ -130,7 +132,9 @@ class ReplicatedBlobs(Blobs):
         clock: Clock,
         redundancy: Redundancy = DEFAULT_REDUNDANCY,
         budget: TransferBudget | None = None,
+        stranded: StrandedDisks | None = None,
     ) -> None:
+        self._stranded = stranded
         self._budget = budget
         self._local = local
         self._members = members
@@ -525,7 +529,8 @@ class ReplicatedBlobs(Blobs):
         nodes = [members.local_name, *(peer.name for peer in peers)]
         slots = [slot for node in nodes for slot in slots_on(node, blob_id)]
         slots.sort(key=lambda slot: (slot not in assigned, node_of(slot) in unhealthy))
-        return members.sources_named(slots, self._local)
+        sources = members.sources_named(slots, self._local)
+        return sources if self._stranded is None else sources + self._stranded.slots_for(blob_id)
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:

@@ -94,14 +94,17 @@ class SiblingDisks:
     def sources(self, peers: Iterable[BlobPeer]) -> dict[str, SiblingNode]:
         """Returns a source for each reachable peer that runs on this machine.
 
-        After several failures, a blob may also need the remaining disks of the stopped nodes.
+        A blob that lacks a fragment may also need the remaining disks of a stopped node.
         """
         view = self._machine.view()
         nodes = {each.node for each in view.disks}
         return {
             peer.name: SiblingNode(self, peer, self._record)
             for peer in peers
-            if peer.name in nodes and (not peer.is_unreachable or view.may_lack_majority)
+            if peer.name in nodes
+            and (
+                not peer.is_unreachable or peer.name in view.stopped_nodes or view.may_lack_majority
+            )
         }
 
     def candidates(self, node: str, file_id: BlobId) -> list[_Disk]:

@@ -554,6 +554,7 @@ def _build_client(
     if cluster is not None:
         from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
         from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+        from rucket.daemon.wiring.replicas import build_sibling_disks, build_stranded_disks
 
         repair_backlog = ClusterRepairBacklog(
             cluster.members,
@@ -571,11 +572,11 @@ def _build_client(
             clock,
             settings.cluster.redundancy,
             budget,
+            build_stranded_disks(settings, machine) if serves_requests else None,
         )
         if serves_requests:
             from rucket.cluster.fragments.open_fragments import OpenFragments
             from rucket.cluster.fragments.streams import FragmentStreams
-            from rucket.daemon.wiring.replicas import build_sibling_disks
 
             fragments = OpenFragments(devices.blobs, tasks)
             blob_streams = FragmentStreams(

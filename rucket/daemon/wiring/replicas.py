@@ -28,6 +28,7 @@ from rucket.cluster.fragments.sibling_disks import (
     THREADS_PER_DISK,
     SiblingDisks,
 )
+from rucket.cluster.fragments.stranded_disks import StrandedDisks
 from rucket.cluster.fullness import estimate_space_bytes
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
@@ -106,7 +107,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
-    from rucket.ports.machine import Machine
+    from rucket.ports.machine import Machine, SharedDevice
     from rucket.ports.replicas import ReplicaStore
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
@@ -259,14 +260,19 @@ def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingD
     """
     if machine is None or not settings.machine.direct_reads:
         return None
-    disk, tasks = OsDisk(), AsyncioTasks(THREADS_PER_DISK, QUEUED_PER_DISK_MAX, only_reads=True)
-    return SiblingDisks(
-        machine,
-        lambda device: FileBlobs(disk, device.path, device.number, SystemRandom()),
-        tasks,
-        tasks.stalled_s,
-        DirectReadMetrics().record,
-    )
+    tasks = AsyncioTasks(THREADS_PER_DISK, QUEUED_PER_DISK_MAX, only_reads=True)
+    return SiblingDisks(machine, _open_device, tasks, tasks.stalled_s, DirectReadMetrics().record)
+
+
+def build_stranded_disks(settings: Settings, machine: Machine | None) -> StrandedDisks | None:
+    """Builds a gateway's access to the disks of stopped nodes, if it should have any."""
+    if machine is None or not settings.machine.direct_reads:
+        return None
+    return StrandedDisks(machine, _open_device)
+
+
+def _open_device(device: SharedDevice) -> FileBlobs:
+    return FileBlobs(OsDisk(), device.path, device.number, SystemRandom())
 
 
 @dataclass(frozen=True, slots=True)

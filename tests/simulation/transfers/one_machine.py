@@ -56,6 +56,12 @@ class OneMachine:
         )
         self.board.view.write(MachineView(tuple(disks)))
 
+    def fail_metadata_disk(self, name):
+        """Fails the node's disk that has no fragments."""
+        failed = MachineDisk(f"/{name}/1", DiskStatus.FAILED, node=name, has_metadata=True)
+        disks = (failed if it.path == failed.path else it for it in self.board.view.read().disks)
+        self.board.view.write(MachineView(tuple(disks)))
+
     def disturb(self):
         """Makes the direct reads of a node fail, which its own reads must make up for."""
         random = self._world.random

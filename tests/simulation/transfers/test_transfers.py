@@ -394,6 +394,17 @@ def test_a_failed_direct_read_is_counted_and_repeated_by_the_owner(world, reason
     assert owner.link.transferred_bytes == world.transferred_bytes > 0
 
 
+def test_the_working_disk_of_a_stopped_node_is_read(world):
+    machine, (whole, data) = OneMachine(world), store(world)
+    stopped, *others = world.remote_holders(whole.blob_id)
+    for node in others[:2]:
+        FAULTS["loses its fragments"](node)
+    machine.fail_metadata_disk(stopped.name)
+    stopped.is_unreachable = True
+
+    assert world.run(world.read(whole)) == data
+
+
 def test_a_hung_disk_of_the_machine_is_bypassed_then_avoided_and_can_be_replaced(world):
     machine, (whole, data) = OneMachine(world), store(world, 4)
     owner = world.remote_holders(whole.blob_id)[0]

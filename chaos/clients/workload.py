@@ -11,6 +11,7 @@ import time
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode
 
@@ -118,7 +119,21 @@ def connect(
     else:
         client.meta.events.register("before-call.s3", route.set_host)
     client.meta.events.register("before-call.s3.ListObjectVersions", request_amazon_format)
+    client.meta.events.register("before-parse.s3", _refuse_cut_headers)
     return client
+
+
+def _refuse_cut_headers(operation_model: Any, response_dict: dict[str, Any], **_: object) -> None:
+    """Fail a response whose length is unknown. `http.client` accepts headers that end early."""
+    headers = response_dict["headers"]
+    if (
+        response_dict["status_code"] == HTTPStatus.OK
+        and operation_model.http["method"] != "HEAD"
+        and not headers.get("content-length", "").isdigit()
+        and "transfer-encoding" not in headers
+        and headers.get("connection", "").lower() != "close"
+    ):
+        raise HTTPClientError(error="the connection was closed during the response's headers")
 
 
 @cache
@@ -404,9 +419,9 @@ class _Client:
                 if error.response["Error"]["Code"] in _NOT_FOUND_CODES:
                     return None, 0.0, "", ""
                 raise
+            body = self._body(key, outcome)  # This fails first if the headers were cut off.
             version_id = outcome.get("VersionId", "")
-            modified_s = outcome["LastModified"].timestamp()
-            return self._body(key, outcome), modified_s, version_id, outcome["ETag"]
+            return body, outcome["LastModified"].timestamp(), version_id, outcome["ETag"]
 
         found = self._attempt("GetObject", started_s, get)
         if found is None:

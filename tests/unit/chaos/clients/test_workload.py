@@ -118,3 +118,22 @@ def test_final_reads_that_stay_throttled_give_no_verdict(rucket_bucket, rucket_f
 
     with pytest.raises(ChaosError, match="still throttled"):
         _final_values(rucket_bucket, rucket_faults)
+
+
+@pytest.mark.parametrize(
+    "last_line", [b"Last-Modi", b"Content-Length: ", b"Content-Length: 5\r\nLast-Modi"]
+)
+def test_a_response_that_is_cut_off_in_its_headers_is_a_failed_request(last_line):
+    class CutOff(StubHandler):
+        def do_GET(self):
+            self.wfile.write(b'HTTP/1.1 200 OK\r\nETag: "a"\r\n' + last_line)
+            self.close_connection = True
+
+    with StubServer(CutOff) as server:
+        connection = Connection(server.url, "us-east-1", "key", "secret")
+        clients = Clients(connection, [server.url], "bucket", Load(1, 1, (1,)), seed=1)
+        with closing(clients._clients[0]) as client:
+            assert client.read("key") is None
+
+    assert [bool(each.error) for each in clients.records.attempts] == [True]
+    assert clients.records.torn_reads == []

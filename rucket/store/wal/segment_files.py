@@ -149,7 +149,7 @@ class SegmentFiles:
         Returns:
             None if no smaller segment fits.
         """
-        free_bytes = self._disk.free_bytes(self._directory)
+        free_bytes = SpaceBudget.measure(self._disk, self._directory).free_bytes
         size_bytes = max(round_up_to_block(free_bytes // 2), BLOCK_SIZE_BYTES + needed_bytes)
         usable_bytes = free_bytes if is_trimmed else free_bytes - _KEPT_FREE_BYTES
         if size_bytes > min(usable_bytes, self._on_demand_bytes):

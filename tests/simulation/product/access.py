@@ -175,12 +175,20 @@ class AccessClient:
         await self._deployment.gather(self._check_user(region, each) for each in self.users)
 
     def _awaits_operator(self, region, user):
-        """Whether a user or its key was still pending in old state, so that its grant is lost."""
+        """Whether a user or its key is pending, because earlier changes may have been lost."""
         row_keys = user.name.encode(), user.credentials.access_key_id.encode()
-        return self._deployment.has_old_state and any(
-            any(each.is_lost for each in grant.awaited)
+        return any(
+            any(each.is_lost and self._may_follow_lost_changes(each) for each in grant.awaited)
             and any(row.key in row_keys for row in grant.rows)
             for grant in pending_grants(region.contents.snapshot).values()
+        )
+
+    def _may_follow_lost_changes(self, change):
+        """Whether old state has returned, or a lost region never confirmed an awaited removal."""
+        confirmed = self._deployment.confirmed_removals
+        return self._deployment.has_old_state or any(
+            name in confirmed and confirmed[name] < dependency.removal_hlc
+            for name, dependency in (change.dependencies or {}).items()
         )
 
     async def _check_user(self, region, user):

@@ -36,6 +36,8 @@ class Deployment:
         unmapped_copies: see `counting_unmapped_copies`.
         keeper: a region that is never destroyed and never loses a blob.
         has_old_state: whether a region has returned from a snapshot or a backup.
+        confirmed_removals: for each region that was lost and then removed, the timestamp up to
+            which all of its peers knew that they had received its removals.
         patience_s: how long the operator lets a region catch up before an override.
         actions: the procedures and faults that have started, each with the name of its region.
     """
@@ -57,6 +59,7 @@ class Deployment:
         self.ways = Links(self.scheduler)
         self.workload = Workload(self)
         self.has_old_state = False
+        self.confirmed_removals = {}
         self.patience_s = PATIENCE_S
         self.actions = []
         self.regions = {}

@@ -7,6 +7,7 @@ from functools import partial
 from rucket.backup.cluster_backup import choose_backup, restore_cluster
 from rucket.model.errors import CommitUnknownError
 from rucket.ports.database import DatabaseUnavailableError
+from rucket.state.grants.pending_grants import reported_progress
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.product import claims, database_faults, liveness
 from tests.simulation.product.plan import PLAIN, Feature
@@ -169,6 +170,10 @@ async def lose_region(deployment, region):
     """Destroys a region without warning, and then removes it from the settings of the others."""
     destroy(deployment, region)
     await deployment.sleep(deployment.random.random() * 2)
+    snapshots = filter(None, (peer.contents.snapshot for peer in deployment.peers_of(region)))
+    reports = filter(None, (reported_progress(each).get(region.name) for each in snapshots))
+    if timestamps := [each.removals_hlc() for each in reports]:
+        deployment.confirmed_removals[region.name] = min(timestamps)
     await unlist(deployment, region)
 
 

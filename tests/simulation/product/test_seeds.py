@@ -91,3 +91,8 @@ def test_regions_converge_after_two_have_returned_with_old_state():
 @pytest.mark.slow
 def test_a_move_whose_source_is_replaced_meanwhile_has_no_effect():
     assert run_seed(963657578).pairs
+
+
+@pytest.mark.slow
+def test_a_grant_may_stay_pending_if_a_lost_region_has_not_confirmed_its_deletion():
+    assert run_seed(562748899).pairs

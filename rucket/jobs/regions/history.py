@@ -26,11 +26,13 @@ from rucket.state.rows import (
     prefix_end,
 )
 from rucket.state.versions.late_versioning import is_preserved
+from rucket.state.versions.tombstone_merging import other_owners_hlc
 from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rucket.model.records import Tombstone
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
 
@@ -117,7 +119,7 @@ async def expire_history(
 
     def expired_tombstone_hlc(value: bytes) -> int | None:
         tombstone = TOMBSTONE.decode(value)
-        is_replicated = deletion_hlc(tombstone) <= replicated_hlc
+        is_replicated = _last_deletion_hlc(tombstone) <= replicated_hlc
         if tombstone.noted_hlc < tombstone_cutoff_hlc and is_replicated:
             return tombstone.noted_hlc
         # Waiting for the next scheduled comparison is normal.
@@ -132,6 +134,11 @@ async def expire_history(
     return count + await _expire_rows(
         context, guard, Table.TOMBSTONES, expired_tombstone_hlc, holds
     )
+
+
+def _last_deletion_hlc(tombstone: Tombstone) -> int:
+    """Returns the time of the last deletion that a purge of this tombstone forgets."""
+    return max(deletion_hlc(tombstone), other_owners_hlc(tombstone))
 
 
 async def _expire_rows(
@@ -156,7 +163,7 @@ async def _expire_rows(
         if old and table is Table.TOMBSTONES:
             values = dict(rows)
             purged = (TOMBSTONE.decode(values[each.key]) for each in old)
-            await notes.record_purge(context, max(map(deletion_hlc, purged)))
+            await notes.record_purge(context, max(map(_last_deletion_hlc, purged)))
         if old:
             commit_id = new_commit_id(context)
             field = "conflicts" if table is Table.CONFLICTS else "tombstones"

@@ -100,6 +100,14 @@ def deletion_in_bucket_of(
     return _former_deletion(owner_id, hlc, tombstone.noted_hlc)
 
 
+def other_owners_hlc(tombstone: Tombstone) -> int:
+    """Returns the timestamp of a tombstone's last deletion in another owner's bucket, or 0.
+
+    That deletion can be later than the tombstone's own deletion.
+    """
+    return max(_former_owners(tombstone).values(), default=0)
+
+
 def _former_deletion(owner_id: str, hlc: int, noted_hlc: int) -> Tombstone:
     # What the deletion had seen is unknown. It therefore only hides a version, yields to every lock
     # and to late versioning, and derives no delete marker.

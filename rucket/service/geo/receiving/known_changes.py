@@ -21,7 +21,7 @@ from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import applied_position
 from rucket.state.rules.user_commands import merge_user
 from rucket.state.users.user_merging import access_key_changed_hlc
-from rucket.state.versions.tombstones import applies_to_bucket, find_any_tombstone, is_known
+from rucket.state.versions.tombstones import deletion_in_bucket, find_any_tombstone, is_known
 
 if TYPE_CHECKING:
     from rucket.ports.index import FullRow, Row, Snapshot, Table
@@ -44,7 +44,8 @@ def _has_tombstone(snapshot: Snapshot, command: MergeRemoval) -> bool:
         stored is not None
         and stored.owner_id == command.tombstone.owner_id
         and is_known(snapshot, stored, command.tombstone)
-        and applies_to_bucket(snapshot, command.bucket_name, stored)
+        # Another owner's tombstone may also have a deletion in the local bucket.
+        and deletion_in_bucket(snapshot, command.bucket_name, stored) in (None, stored)
     )
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state.changes import BucketChange, RemovalChange
 from rucket.state.commands import MergeRemoval
-from rucket.state.rows import find_object
+from rucket.state.rows import applied_position, find_object
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import Interrupted, SiteBucket
 
@@ -81,3 +81,16 @@ async def test_another_owners_release_does_not_lift_a_legal_hold(sites):
     await eu.site.send(us.site)
 
     assert us.find(held) is not None
+
+
+async def test_a_repeated_deletion_of_another_owner_is_not_committed_again(sites):
+    eu = await SiteBucket(await sites.add("eu")).create()
+    us = await SiteBucket(await sites.add("us")).create(owner="another owner")
+    await eu.put()
+    await eu.delete()
+    await eu.site.send_changes(us.site, [REMOVAL])
+    position = applied_position(us.site.index)
+
+    await eu.site.send_changes(us.site, [REMOVAL])
+
+    assert applied_position(us.site.index) == position

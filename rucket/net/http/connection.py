@@ -46,7 +46,7 @@ from rucket.net.http.response_head import (
     render_response_head,
 )
 from rucket.net.http.unread_input import has_unread_input
-from rucket.net.sockets.client_transports import release_protocol
+from rucket.net.sockets.client_transports import close_transport, release_protocol
 from rucket.ports.asgi import (
     CIPHER_SUITE,
     ENDED_BARRIER,
@@ -360,7 +360,7 @@ class Connection(asyncio.BufferedProtocol):
         """Closes the connection after the current request, or immediately if it is idle."""
         self._keeps_alive = False
         if self._head is None and not self._pending and not self._has_unprocessed_input():
-            self._transport.close()
+            close_transport(self._transport)
 
     def abort(self) -> None:
         """Closes the connection immediately."""
@@ -698,7 +698,7 @@ class Connection(asyncio.BufferedProtocol):
         """Closes the transport, which first waits without a limit for unsent data to be read."""
         self._is_closing, self._is_lingering = True, False
         self._deadline_s = now_s + self._owner.limits.send_timeout_s
-        self._transport.close()
+        close_transport(self._transport)
 
     # --- waiting
 

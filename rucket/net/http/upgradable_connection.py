@@ -12,6 +12,7 @@ from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.net.cluster.member_identity import peer_name
 from rucket.net.http.connection import Connection
 from rucket.net.http.server import HttpServer
+from rucket.net.sockets.client_transports import close_transport
 from rucket.net.sockets.duplex_protocol import DuplexProtocol
 from rucket.ports.asgi import PEER_NAME, ClientGoneError
 from rucket.ports.duplex import UPGRADE, UPGRADE_TO_BULK
@@ -115,7 +116,7 @@ class UpgradableConnection(Connection):
         self._handler = message["handler"]
         transport.set_protocol(_TlsShutdown(self._bulk))
         transport.write(_STATUS_LINE.encode() + own.encode())
-        transport.close()
+        close_transport(transport)
 
 
 class UpgradableServer(HttpServer):

@@ -1,4 +1,4 @@
-"""Opens and releases transports, and works around uvloop's faults in both steps."""
+"""Opens, closes and releases transports, and works around the event loops' faults in each step."""
 
 from __future__ import annotations
 
@@ -68,6 +68,16 @@ async def open_transport(
         if isinstance(loop, uvloop.Loop):
             sock.detach()
     return protocol
+
+
+def close_transport(transport: asyncio.BaseTransport) -> None:
+    """Closes a transport after its unsent data, unless the transport is already closing.
+
+    If asyncio's TLS transport is closed again, or after its peer has closed it, each later call
+    raises `AttributeError`, even `abort`. Source: Python 3.11, `_SSLProtocolTransport.close`.
+    """
+    if not transport.is_closing():
+        transport.close()
 
 
 def release_protocol(transport: asyncio.BaseTransport) -> None:

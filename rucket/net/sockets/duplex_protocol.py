@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.net.sockets.client_transports import release_protocol
+from rucket.net.sockets.client_transports import close_transport, release_protocol
 from rucket.ports.duplex import Duplex
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
     def close(self) -> None:
         if self._is_open:
             self._is_open = False
-            self._transport.close()
+            close_transport(self._transport)
 
     @override
     def abort(self) -> None:

@@ -11,6 +11,7 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, cast
 
+from rucket.net.sockets.client_transports import close_transport
 from rucket.ports.transport import MESSAGE_SIZE_BYTES_MAX, ConnectionLostError
 
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ class FramedConnection(asyncio.Protocol):
         self._is_closed = True
         if self.transport is not None:
             self._flush()
-            self.transport.close()
+            close_transport(self.transport)
 
     def abort(self) -> None:
         """Closes the connection immediately and discards unsent data."""

@@ -8,6 +8,8 @@ import threading
 from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import uvloop
+
 from rucket.cluster.blobs.coded_blobs import is_fragment_run
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy, ReplicatedBlobs
@@ -80,7 +82,7 @@ class ServiceLoop:
     """
 
     def __init__(
-        self, create_loop: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop
+        self, create_loop: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
     ) -> None:
         self._loop = create_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)

@@ -79,8 +79,10 @@ class HandshakeListener:
         self._is_closed = True
         self.acceptor.close()
         for connection, task in self._handshakes.items():
-            task.cancel()
-            self._owner.closed(connection)
+            # A completed handshake stays listed until its task resumes.
+            if not connection.has_transport:
+                task.cancel()
+                self._owner.closed(connection)
 
     def _on_accept(self, client: socket.socket) -> None:
         connection = self._connection_type(self._owner)

@@ -27,6 +27,7 @@ from tests.unit.net.http.serving import (
     WAIT_S_MAX,
     Peer,
     Served,
+    echo,
     put,
     refuse,
     reply,
@@ -335,3 +336,35 @@ async def _shake_hands(client: socket.socket, address: tuple[str, int], contexts
     return Peer(
         *await asyncio.open_connection(sock=client, ssl=contexts.client, server_hostname=address[0])
     )
+
+
+@pytest.mark.parametrize("create_loop", [uvloop.new_event_loop, asyncio.SelectorEventLoop])
+def test_a_stop_waits_for_a_connection_whose_handshake_has_just_completed(create_loop, contexts):
+    stops, events = [], []
+
+    async def stop(server):
+        await server.stop(WAIT_S_MAX)
+        events.append("stopped")
+
+    async def scenario():
+        server = HttpServer(echo, refuse, PATIENT, SystemClock(), UploadMemory())
+
+        class Stopping(server.connection_type):
+            def connection_made(self, transport):
+                super().connection_made(transport)
+                stops.append(asyncio.create_task(stop(server)))
+
+            def connection_lost(self, exc):
+                events.append("closed")
+                super().connection_lost(exc)
+
+        server.connection_type = Stopping
+        address = await server.listen("127.0.0.1", 0, contexts.server)
+        async with Served(server, address).peer(contexts.client) as peer:
+            await peer.rest()
+        await stops[0]
+
+    with asyncio.Runner(loop_factory=create_loop) as runner:
+        runner.run(scenario())
+
+    assert events == ["closed", "stopped"]

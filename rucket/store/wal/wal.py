@@ -221,7 +221,16 @@ class Wal(Log):
             return self._files.create_spare_on_demand(needed_bytes)
 
     def _switch_to(self, spare: SpareSegment, header: SegmentHeader) -> None:
-        self._files.activate_spare(spare, header)
+        try:
+            self._files.activate_spare(spare, header)
+        except StorageFullError as error:
+            try:
+                self._files.discard_spare(spare)
+            except FileNotFoundError:
+                # The spare has become a segment, whose header ends the current segment. Recovery
+                # would ignore any further frame in the current segment.
+                raise DeviceError(str(error)) from error
+            raise
         if self._file is not None:
             self._file.close()
         self._file = spare.file

@@ -311,6 +311,45 @@ async def test_a_spare_that_is_too_small_for_a_batch_is_removed(tmp_path: Path) 
     assert not spare.exists()
 
 
+class _FullAtRollover(OsDisk):
+    """Lacks the space for the name of a new segment, in the operation that `failing` names."""
+
+    failing = ""
+
+    def rename(self, source: str, target: str) -> None:
+        if self.failing == "rename":
+            raise StorageFullError("no space")
+        super().rename(source, target)
+
+    def sync_directory(self, path: str) -> None:
+        if self.failing == "sync_directory":
+            raise StorageFullError("no space")
+        super().sync_directory(path)
+
+
+@pytest.mark.parametrize("failing", ["rename", "sync_directory"])
+async def test_a_rollover_that_lacks_space_for_the_name_loses_no_later_record(
+    tmp_path: Path, failing: str
+) -> None:
+    disk, tasks, acknowledged = _FullAtRollover(), AsyncioTasks(1), []
+    wal = Wal(disk, str(tmp_path), tasks, SystemClock(), SystemRandom(), _SEGMENT_SIZE_BYTES)
+    wal.open()
+    disk.failing = failing
+    for payload in (b"before", bytes(2 * _SEGMENT_SIZE_BYTES), b"after"):
+        try:
+            await wal.append([payload])
+            acknowledged.append(payload)
+        except StorageFullError:
+            continue
+        except LogFailedError:
+            break
+    tasks.close()
+    wal.close()
+
+    assert not list(tmp_path.glob("spare-*"))  # noqa: ASYNC240
+    assert _replayed(_reopened(tmp_path)) == acknowledged
+
+
 async def _write(directory: Path, payload: bytes) -> None:
     async with _running(directory) as (wal, applied):
         wal.submit(payload)

@@ -110,6 +110,23 @@ def settled_budget(server):
     return usage.budget if is_held and not (plan.is_due or plan.drops_fallback) else None
 
 
+def fill_until_tight(server, client):
+    """Writes archives until space is tight and the space for the next checkpoint is allocated.
+
+    A checkpoint, a log segment and SQLite's WAL can together take the remaining space during an
+    archive. The server may then refuse that archive, but only because the disk is full.
+    """
+
+    def is_tight():
+        return wait_until(partial(settled_budget, server), "the space is held").is_tight
+
+    store = partial(store_archive, client, 1000, MIB // 2)
+    while not is_tight():
+        if not store():
+            wait_until(lambda: "is full. Writes fail" in server.log_tail(10_000), server.log_tail)
+            wait_until(lambda: is_tight() or store(), "writes resume")
+
+
 def is_rebuildable(server, scratch):
     """The rebuild uses a copy, because it needs space."""
     copy = shutil.copytree(server.data_dir, scratch, ignore=lambda *_: ["run"])
@@ -327,8 +344,7 @@ def test_a_server_that_another_program_has_filled_is_emptied_and_keeps_its_log(t
         server.config["storage"]["wal"] = {"trim_without_checkpoint": False}
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.2}
         server.start()
-        while not wait_until(partial(settled_budget, server), "the space is held").is_tight:
-            assert store_archive(client, 1000, MIB // 2)
+        fill_until_tight(server, client)
         objects = versions(client)
         random.Random(1).shuffle(objects)
         fill_disk(disk)

@@ -82,6 +82,14 @@ class MetadataSpace:
         Raises:
             FileNotFoundError, DeviceError: The data directory cannot be read.
         """
+        usage = self._measure_once()
+        if usage.budget.allows(Purpose.DATA):
+            return usage
+        # Placeholders that are allocated during a measurement count as both used and held.
+        usages = usage, self._measure_once()
+        return max(usages, key=lambda each: each.budget.available_bytes(Purpose.DATA))
+
+    def _measure_once(self) -> MetadataUsage:
         rows_bytes, checkpoints = self.rows_bytes(), list_checkpoints(self.disk, self.checkpoints)
         is_usable = bool(checkpoints) and checkpoints[-1].position + 1 >= self.log_start()
         replaceable = checkpoints[:-1] if is_usable else checkpoints

@@ -1,18 +1,18 @@
 """Drives a soak test: the load, the restarts, the samples and the final check."""
 
+from __future__ import annotations
+
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import cycle
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
-from mypy_boto3_s3 import S3Client
 
 from chaos.soak import database, growth, limits
 from chaos.soak.clients import (
@@ -37,6 +37,12 @@ from rucket_platform.clients.s3 import s3_client
 from rucket_platform.faults.disks import small_disk
 from rucket_platform.reports.content import Band
 from rucket_platform.wait import poll
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+    from pathlib import Path
+
+    from mypy_boto3_s3 import S3Client
 
 _SETTINGS: Settings = {
     "server": {"workers": 1},

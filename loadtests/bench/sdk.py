@@ -5,25 +5,23 @@ and parts of 8 MiB. An upload is unsigned and chunked, and has a CRC32 trailer. 
 processes of a store. The first round warms up and is not counted.
 """
 
-import argparse
+from __future__ import annotations
+
 import filecmp
 import multiprocessing
 import os
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor
 from contextlib import ExitStack
 from functools import cache, partial
-from pathlib import Path
 from statistics import median
+from typing import TYPE_CHECKING
 
 from boto3.exceptions import Boto3Error
 from botocore.exceptions import BotoCoreError, ClientError
-from mypy_boto3_s3 import S3Client
 
-from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.clients.store import Store
 from loadtests.bench.disks import Layout
@@ -34,7 +32,16 @@ from loadtests.bench.reporting.throughput import BASELINE, TIMES, format_ratio
 from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, rotated
 from loadtests.bench.servers.on_disks import MinioOnDisks, OnDisks, RucketOnDisks
 from loadtests.bench.units import KIB, MIB
-from rucket_platform.reports.content import Cell
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Callable, Iterator, Sequence
+    from pathlib import Path
+
+    from mypy_boto3_s3 import S3Client
+
+    from loadtests.bench.clients.endpoints import Endpoint
+    from rucket_platform.reports.content import Cell
 
 CLIENT_COUNT = 2
 TRANSFERS = ("Upload", "Download")

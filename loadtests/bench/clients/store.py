@@ -1,24 +1,30 @@
 """A store under test, with its endpoint, a temporary bucket and reproducible object contents."""
 
+from __future__ import annotations
+
 import hashlib
 import random
 import secrets
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from itertools import islice
+from typing import TYPE_CHECKING
 
 import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from mypy_boto3_s3 import S3Client
 
 from loadtests.bench.clients.distinct_bodies import DistinctBody, distinct_body
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.clients.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD, Signer
 from rucket_platform.clients.listings import pages_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from mypy_boto3_s3 import S3Client
 
 CONNECTION_COUNT = 16
 BODY_COUNT = 8

@@ -1,18 +1,23 @@
 """Workloads for a single sequential boto3 client. Most of the measured time is spent in boto3."""
 
+from __future__ import annotations
+
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import count
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
-from mypy_boto3_s3 import S3Client
 
 from loadtests.bench.clients.distinct_bodies import distinct_body
 from loadtests.bench.clients.http_load import LoadError, RunMeasurement
 from loadtests.bench.clients.store import Store, check_content, object_key
 from loadtests.bench.units import format_size
 from loadtests.bench.workloads.basic_workloads import StagedRun
+
+if TYPE_CHECKING:
+    from mypy_boto3_s3 import S3Client
 
 POOL_COUNT = 200
 READ_POOL_COUNT = 32

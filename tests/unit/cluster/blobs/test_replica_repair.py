@@ -19,6 +19,7 @@ from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import read, running_cluster, write
+from tests.unit.fakes import FakeRandom
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,11 +37,13 @@ def keeping(tmp_path: Path) -> Iterator[Keeping]:
 
 
 def _written(keeping: Keeping, data: bytes) -> BlobId:
-    """A blob that the last member lacks."""
-    made = keeping.cluster
-    made.nodes[-1].stop()
-    blob_id = write(made.blobs[0], data)
-    made.nodes[-1].start()
+    """Stores a blob on all nodes except the last.
+
+    A quorum write could still reach a node that was stopped for the duration of the call.
+    """
+    first, second, _ = keeping.cluster.nodes
+    blob_id = write(first.own, data)
+    second.own.store_replicas([(blob_id, data)])
     return blob_id
 
 
@@ -186,7 +189,7 @@ def test_what_most_nodes_are_missing_of_is_fetched_first(
         away = {"node-0", "node-1"}
         lost_count: dict[int, int] = {}
         for size_bytes in range(1, 41):
-            blob_id = new_file_blob_id(0, SystemRandom())
+            blob_id = new_file_blob_id(0, FakeRandom(size_bytes))
             holders = keeping.members.map.holders(blob_id)
             for name in holders:
                 nodes[name].own.store_replicas([(blob_id, bytes(size_bytes))])

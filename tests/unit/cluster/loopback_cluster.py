@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import threading
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import uvloop
@@ -22,6 +22,7 @@ from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
+from rucket.net.sockets.shared_ports import bind_shared
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -87,6 +88,14 @@ class ServiceLoop:
         self._loop = create_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
         self._thread.start()
+        self._reserved = ExitStack()
+
+    def reserve_port(self) -> int:
+        """Returns a port that the kernel assigns to no other socket until `close` is called.
+
+        The port refuses connections while no node listens on it.
+        """
+        return self._reserved.enter_context(bind_shared(HOST, 0)).getsockname()[1]
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """What comes of it."""
@@ -98,6 +107,7 @@ class ServiceLoop:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(WAIT_S_MAX)
         self._loop.close()
+        self._reserved.close()
 
 
 async def _end_other_tasks() -> None:
@@ -155,6 +165,7 @@ class Node:
 
     def start(self) -> None:
         """Serves from now on, where it did before."""
+        self.port = self.port or self._loop.reserve_port()
         self._loop.run(self._start())
 
     async def _start(self) -> None:
@@ -177,7 +188,7 @@ class Node:
             SystemClock(),
             UploadMemory(),
         )
-        _, self.port = await self._server.listen(HOST, self.port, self.tls[0])
+        await self._server.listen(HOST, self.port, self.tls[0])
 
     def _read_log(self, after: int) -> Sequence[LogEntry]:
         return self.read_log(after)

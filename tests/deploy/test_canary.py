@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 from botocore.exceptions import ClientError
+from msgspec.structs import replace
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import retrying_client
@@ -44,7 +45,9 @@ def test_the_canary_watches_each_direction_until_it_is_removed(project, mode):
     (file,) = project.state.rglob("_canary/config.json")
     config = parse_config(file.read_bytes(), "the stack")
     eu = config.regions[0]
-    assert _selected_config(project) == config
+    # The file names no addressing style, because an earlier release's canary refuses that field.
+    with_paths = tuple(replace(one, addressing_style="path") for one in config.regions)
+    assert _selected_config(project) == replace(config, regions=with_paths)
     assert "is already up" in project.run("up").all
     assert "canary running" in project.run("status").out
     for saved in project.state.rglob(".pulumi/**/*.json"):

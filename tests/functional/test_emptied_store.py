@@ -22,14 +22,16 @@ from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.checkpoints.held_space import release_placeholders
 from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.reserve import RESERVE_NAME
 from rucket_platform.faults.disks import fill as fill_disk
+from rucket_platform.faults.disks import free as free_disk
 from rucket_platform.faults.disks import small_disk
 from tests.crash.workload import connect
 from tests.support.cluster import Cluster
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import Regions
-from tests.support.server import ALICE, RucketProcess, rucket_command
+from tests.support.server import ALICE, RucketProcess, ServerProcessError, rucket_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")]
 
@@ -311,7 +313,9 @@ def test_a_full_server_keeps_its_log_if_trimming_is_disabled(tmp_path):
 
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 96)
-        fill(client, 8000)
+        # A burst that continues until it is refused can use up the reserve of so small a disk.
+        for _ in range(10):
+            wait_until(partial(store_archive, client, 8000), "an archive is stored")
         objects = versions(client)
         server.stop()
         release_held_space(server)  # Another program takes the space during a restart.
@@ -334,6 +338,24 @@ def test_a_full_server_keeps_its_log_if_trimming_is_disabled(tmp_path):
                 partial(is_deleted, client, objects[start : start + 200]), timeout_s=TIMEOUT_S
             )
         await_write(client, 8000)
+
+
+def test_a_start_without_any_space_or_reserve_loses_nothing(tmp_path):
+    with ExitStack() as stack:
+        disk, server, client = server_on(stack, tmp_path, 96)
+        fill(client, 8000)
+        objects = versions(client)
+        server.stop()
+        release_held_space(server)
+        (server.data_dir / RESERVE_NAME).unlink(missing_ok=True)
+        fill_disk(disk)
+        with pytest.raises(ServerProcessError, match="Free up or add disk space"):
+            server.start()
+
+        free_disk(disk)
+        server.start()
+
+        assert versions(client) == objects
 
 
 def test_a_server_that_another_program_has_filled_is_emptied_and_keeps_its_log(tmp_path):

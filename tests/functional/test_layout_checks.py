@@ -81,12 +81,13 @@ def test_an_operator_previews_a_conversion_follows_it_and_checks_disks(tmp_path:
             return cluster.request("one", "layout", "--fragments-per", "disk")
 
         wait_until(
-            lambda: (after := preview()["after"])["large_objects"] == "8+4" and after["usable"],
-            "all nodes have reported their disks",
-        )
-        wait_until(
             lambda: cluster.view("one")["cluster_version"] == NEWEST_CLUSTER_VERSION,
             "the new cluster has activated its version",
+        )
+        # From then on, the disk counts come from the index, where the nodes must first store them.
+        wait_until(
+            lambda: (after := preview()["after"])["large_objects"] == "8+4" and after["usable"],
+            "all nodes have reported their disks",
         )
         plan = preview()
         assert (plan["pending_bytes"], plan["stored_change_bytes"]) == (8 * MIB, -12 * MIB)

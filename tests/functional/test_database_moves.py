@@ -386,24 +386,28 @@ def test_a_rule_whose_removal_was_lost_expires_nothing_without_the_witness(
     postgres, user, tmp_path
 ):
     cluster = DatabaseCluster(tmp_path, postgres.settings(user))
-    witness, *others = cluster.servers.values()
     rules = {"Rules": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}]}
 
     def has_lifecycle_run():
         nodes = json.loads(job_command(others[0], "list", "-f", "json"))["nodes"]
         jobs = (job for each in nodes.values() for job in each or () if job["name"] == "lifecycle")
-        return any(job["done_count"] or "is current: one" in str(job["holds"]) for job in jobs)
+        hold = f"is current: {writer}"
+        return any(job["done_count"] or hold in str(job["holds"]) for job in jobs)
 
     def remove_rule():
         """The removal takes effect, although it cannot succeed without a majority."""
         with pytest.raises(ClientError, match="ServiceUnavailable"):
-            cluster.client("one", attempts=1).delete_bucket_lifecycle(Bucket="kept")
+            cluster.client(writer, attempts=1).delete_bucket_lifecycle(Bucket="kept")
         return postgres.execute(position, user)[0]
 
     position = "SELECT applied FROM rucket_head"
     with running(cluster) as s3:
         write(s3, "kept")
         s3.put_bucket_lifecycle_configuration(Bucket="kept", LifecycleConfiguration=rules)
+        # A new writer would send no command until it has compared the marks of a majority.
+        writer = cluster.leader("one")
+        names = [name for name in NAMES if name != writer]
+        witness, others = cluster.servers[writer], [cluster.servers[name] for name in names]
         for server in others:
             server.stop()
         roll_back = back_up_tables(postgres, user)
@@ -416,12 +420,12 @@ def test_a_rule_whose_removal_was_lost_expires_nothing_without_the_witness(
     with ExitStack() as stack:
         start_together(others, stack)
         wait_until(has_lifecycle_run, retry_on=(AssertionError,))
-        assert cluster.client("two").list_objects_v2(Bucket="kept")["KeyCount"] == len(SIZES)
-        write(cluster.client("two"), "meanwhile")
+        assert cluster.client(names[0]).list_objects_v2(Bucket="kept")["KeyCount"] == len(SIZES)
+        write(cluster.client(names[0]), "meanwhile")
         witness.spawn()
         wait_until(lambda: all(it.returncode for it in (witness, *others)), "all nodes stop")
 
-    for name in reversed(NAMES):
+    for name in (*reversed(names), writer):
         assert "accepts" in run(cluster, name, "database", "recover", "--yes")
     with running(cluster) as s3:
         check(cluster, "kept", "meanwhile")

@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
@@ -11,6 +12,7 @@ import pytest
 
 from rucket.datadir.access import is_in_use
 from rucket.model.identifiers.slot_ids import blob_of
+from rucket.store.blobs.device_space import FREE_BYTES_AGE_S_MAX
 from tests.support.clients import client_of
 from tests.support.direct_writes import (
     DATA,
@@ -134,6 +136,7 @@ def test_a_full_disk_keeps_its_reserve_and_a_dead_disk_loses_no_object(tmp_path)
         filler, reserve_bytes = disks[3].path / "filler", 6 * MIB
         with filler.open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - reserve_bytes)
+        time.sleep(FREE_BYTES_AGE_S_MAX)  # Each process may rely on its last measurement so long.
 
         machine.put_objects(6)
         count = len(_fragments(disks[3].path))

@@ -50,3 +50,8 @@ def test_a_grant_follows_the_overwrite_of_an_object_in_transit():
 
 def test_activating_a_key_again_ends_all_of_its_conflicts():
     check(run_seed(10056))
+
+
+@pytest.mark.parametrize("seed", [218530397, 218530660])
+def test_a_region_is_still_asked_after_its_data_was_late(seed):
+    check(run_seed(seed))

@@ -206,7 +206,8 @@ class KeySync:
 
         async def read(request: KeyRequest) -> KeyReply | None:
             nonlocal has_responded
-            reply = await peer.ask(peer.region.read_keys, request)
+            ask = peer.ask_for_data if request.with_data else peer.ask
+            reply = await ask(peer.region.read_keys, request)
             has_responded = True
             return reply
 

@@ -64,11 +64,23 @@ class Peer:
             RegionUnreachableError: The region is unresponsive. The call may still take effect.
             RegionRejectedError: The region refused the call several times.
         """
+        return await self._retry_refusals(partial(self._ask_once, work, *arguments))
+
+    async def ask_for_data(self, work: Callable[..., T], *arguments: Any) -> T:
+        """Like `ask`, for a call whose response contains the data of objects.
+
+        Data can be late on a slow link to a healthy region. A timeout therefore does not make the
+        region unresponsive. Otherwise, the client's retry would skip the region with newer data.
+        """
+        self._check_responsive()
+        return await self._retry_refusals(partial(self._call_any_node, partial(work, *arguments)))
+
+    async def _retry_refusals(self, attempt: Callable[[], Awaitable[T]]) -> T:
         for _ in range(_REFUSALS_RETRIED):  # An overloaded node refuses calls for a moment.
             with suppress(RegionRejectedError):
-                return await self._ask_once(work, *arguments)
+                return await attempt()
             await self.messages.sleep(_REFUSAL_PAUSE_S)
-        return await self._ask_once(work, *arguments)
+        return await attempt()
 
     async def wait_while_responsive(
         self, start: Callable[[], Awaitable[T]], discard: Callable[[T], None] = lambda _: None

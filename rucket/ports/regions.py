@@ -109,6 +109,15 @@ class NodeChoice(Protocol):
         ...
 
 
+@runtime_checkable
+class Throttled(Protocol):
+    """A `PeerRegion` whose calls wait for their share of a bandwidth limit."""
+
+    def without_delay(self, call: Callable[[], T]) -> T:
+        """Runs `call`, whose requests do not wait. Their bytes delay later requests instead."""
+        ...
+
+
 class PeerRegion(Protocol):
     """A client for a peer region.
 

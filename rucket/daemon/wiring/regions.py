@@ -103,6 +103,7 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 
     Threads start on demand.
     """
+    from rucket.service.geo.sending import call_queue
     from rucket.service.geo.sending.peers import Peer
 
     make_pool = settings.tracing.create_tasks
@@ -112,6 +113,7 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
             messages=make_pool(_MESSAGE_THREAD_COUNT),
             decisions=make_pool(_MESSAGE_THREAD_COUNT),
             requests=make_pool(_REQUEST_THREAD_COUNT),
+            questions=make_pool(call_queue.THREAD_COUNT),
         )
         for client in clients.values()
     ]

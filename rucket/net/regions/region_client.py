@@ -35,7 +35,7 @@ from rucket.net.clients.http_client import REQUEST_ERRORS
 from rucket.net.regions.forwarded_call import ForwardedCall
 from rucket.net.regions.link_compression import LinkCompression
 from rucket.observe.tracing.traces import TRACE_PARENT
-from rucket.ports.regions import ForwardedResponse, NodeChoice, PeerRegion
+from rucket.ports.regions import ForwardedResponse, NodeChoice, PeerRegion, Throttled
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
@@ -60,9 +60,10 @@ T = TypeVar("T")
 
 class _Route(threading.local):
     offset = 0
+    is_throttled = True
 
 
-class RegionClient(PeerRegion, NodeChoice):
+class RegionClient(PeerRegion, NodeChoice, Throttled):
     """A thread-safe client for a peer region.
 
     Args:
@@ -100,6 +101,14 @@ class RegionClient(PeerRegion, NodeChoice):
             return call()
         finally:
             self._route.offset = 0
+
+    @override
+    def without_delay(self, call: Callable[[], T]) -> T:
+        self._route.is_throttled = False
+        try:
+            return call()
+        finally:
+            self._route.is_throttled = True
 
     @override
     def handshake(self, local_region: str) -> RegionHandshake:
@@ -184,7 +193,8 @@ class RegionClient(PeerRegion, NodeChoice):
             return self._first_response(open_at)
 
     def _throttle(self, size_bytes: int) -> None:
-        if self._closed.wait(self._wait_s(size_bytes)):
+        delay_s = self._wait_s(size_bytes)
+        if self._closed.wait(delay_s if self._route.is_throttled else 0.0):
             raise RegionUnreachableError(f"the client for region {self._name} is closed")
 
     def _first_response(self, send: Callable[[HttpClient], T]) -> T:

@@ -198,14 +198,19 @@ class KeySync:
         The pull does not wait for the data of a version if a newer version is already here.
 
         Raises:
-            StillReplicatingError: the peer responded, but its changes could not be merged in time.
+            StillReplicatingError: the peer responds, but its changes could not be merged in time.
             OperatingError: the peer did not respond.
         """
         self._check_joined()
+        if peer.is_busy:
+            raise StillReplicatingError(f"too many requests are waiting for region {peer.name}")
         has_responded = False
 
         async def read(request: KeyRequest) -> KeyReply | None:
             nonlocal has_responded
+            if request.with_data and not peer.may_ask_for_data:
+                # The stream or a later round delivers the data.
+                request = msgspec.structs.replace(request, with_data=False)
             ask = peer.ask_for_data if request.with_data else peer.ask
             reply = await ask(peer.region.read_keys, request)
             has_responded = True

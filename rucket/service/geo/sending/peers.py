@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.ports.regions import NodeChoice
+from rucket.ports.regions import NodeChoice, Throttled
+from rucket.service.geo.sending.call_queue import CallQueue
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from rucket.ports.regions import PeerRegion
-    from rucket.ports.tasks import Promise, Tasks
+    from rucket.ports.tasks import Promise, Task, Tasks
 
 T = TypeVar("T")
 
@@ -21,6 +22,7 @@ RESPONSE_TIMEOUT_S: Final = 3.0
 """The time within which a reachable region responds (`rucket.service.geo.sending.reachability`)."""
 
 _PENDING_CALLS_MAX: Final = 4096
+_DATA_CALLS_MAX: Final = 4
 _PROBE_PAUSE_S: Final = 0.5
 _CHECK_AFTER_S: Final = 0.5
 _NEXT_NODE_AFTER_S: Final = 0.7
@@ -36,6 +38,10 @@ class Peer:
     messages. With a shared pool, two busy regions could deadlock by filling their pools with calls
     that wait for each other. Each of these three kinds of call therefore has a separate pool.
 
+    Args:
+        questions: Runs the calls of `ask`, which must not wait behind transfers of data. A peer
+            that transfers no data can leave those calls in `messages`.
+
     Attributes:
         messages: Runs calls that the other region completes without calling any region.
         decisions: Runs conditional writes that the other region commits.
@@ -44,7 +50,12 @@ class Peer:
     """
 
     def __init__(
-        self, region: PeerRegion, messages: Tasks, decisions: Tasks, requests: Tasks
+        self,
+        region: PeerRegion,
+        messages: Tasks,
+        decisions: Tasks,
+        requests: Tasks,
+        questions: Tasks | None = None,
     ) -> None:
         self.name = region.name
         self.region = region
@@ -53,6 +64,24 @@ class Peer:
         self.requests = requests
         self.is_unresponsive = False
         self._pending_count = 0
+        self._questions = CallQueue(region.name, questions or messages)
+        self._data_calls: list[Task[None]] = []
+        self._failed_data_calls: list[Task[None]] = []
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether so many calls of `ask` wait for a thread that requests should be refused."""
+        return self._questions.is_long
+
+    @property
+    def may_ask_for_data(self) -> bool:
+        """Whether the link has room for a call of `ask_for_data`.
+
+        A transfer continues after its timeout, so the copies for retries could fill a slow link.
+        """
+        self._data_calls = [each for each in self._data_calls if not each.done()]
+        self._failed_data_calls = [each for each in self._failed_data_calls if not each.done()]
+        return len(self._data_calls) < _DATA_CALLS_MAX and not self._failed_data_calls
 
     async def ask(self, work: Callable[..., T], *arguments: Any) -> T:
         """Makes a call that a client request can do without. The call must be safe to repeat.
@@ -71,9 +100,21 @@ class Peer:
 
         Data can be late on a slow link to a healthy region. A timeout therefore does not make the
         region unresponsive. Otherwise, the client's retry would skip the region with newer data.
+        Check `may_ask_for_data` first.
         """
         self._check_responsive()
-        return await self._retry_refusals(partial(self._call_any_node, partial(work, *arguments)))
+        return await self._retry_refusals(partial(self._fetch, partial(work, *arguments)))
+
+    async def _fetch(self, work: Callable[[], T]) -> T:
+        result: Promise[T] = self.messages.promise()
+        call = self._start(self.messages, result, work)
+        self._data_calls.append(call)
+        try:
+            with self._repeating(result, work):
+                return await self._wait(self.messages.within(RESPONSE_TIMEOUT_S, result))
+        except RegionUnreachableError:
+            self._failed_data_calls.append(call)
+            raise
 
     async def _retry_refusals(self, attempt: Callable[[], Awaitable[T]]) -> T:
         for _ in range(_REFUSALS_RETRIED):  # An overloaded node refuses calls for a moment.
@@ -154,25 +195,34 @@ class Peer:
         except RegionUnreachableError as error:
             if isinstance(error.__cause__, TimeoutError) and not self.is_unresponsive:
                 self.is_unresponsive = True
+                self._questions.time_out_waiting_calls()
                 self.messages.spawn(self._probe(), "probe region")
             raise
 
     async def _call_any_node(self, work: Callable[[], T]) -> T:
-        """Repeats a late call at further nodes, so that one silent node does not hide a cluster."""
+        """Makes a call that neither this process's other calls nor its rate limit can time out."""
+        if isinstance(self.region, Throttled):
+            work = partial(self.region.without_delay, work)
         result: Promise[T] = self.messages.promise()
-        self._start(self.messages, result, work)
+        with self._repeating(result, work):
+            return await self._wait(self._questions.call(result, work, RESPONSE_TIMEOUT_S))
+
+    @contextmanager
+    def _repeating(self, result: Promise[T], work: Callable[[], T]) -> Iterator[None]:
+        """Repeats a late call at further nodes, so that one silent node does not hide a cluster."""
         if not isinstance(self.region, NodeChoice) or self.region.node_count == 1:
-            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
+            yield
+            return
         repeating = self.messages.spawn(self._repeat(self.region, result, work), "call other nodes")
         try:
-            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
+            yield
         finally:
             repeating.cancel()
 
     async def _repeat(self, nodes: NodeChoice, result: Promise[T], work: Callable[[], T]) -> None:
         for offset in range(1, min(nodes.node_count, _NODES_ASKED_MAX)):
             await self.messages.sleep(_NEXT_NODE_AFTER_S)
-            # Calls to the silent node may fill `messages`. An error must not hide a slow response.
+            # Calls to the silent node may fill its pool. An error must not hide a slow response.
             with suppress(RegionUnreachableError):
                 call = partial(nodes.at_other_node, offset, work)
                 self._start(self.decisions, result, call, reports_errors=False)
@@ -202,11 +252,11 @@ class Peer:
         """
         result: Promise[T] = pool.promise()
         self._start(pool, result, partial(work, *arguments))
-        return await self._wait(pool, timeout_s, result)
+        return await self._wait(pool.within(timeout_s, result), timeout_s)
 
     def _start(
         self, pool: Tasks, result: Promise[T], work: Callable[[], T], *, reports_errors: bool = True
-    ) -> None:
+    ) -> Task[None]:
         self._check_pending_count()
 
         async def run() -> None:
@@ -220,11 +270,11 @@ class Peer:
                 self._pending_count -= 1
 
         self._pending_count += 1
-        pool.spawn(run(), "call region")
+        return pool.spawn(run(), "call region")
 
-    async def _wait(self, pool: Tasks, timeout_s: float, result: Promise[T]) -> T:
+    async def _wait(self, response: Awaitable[T], timeout_s: float = RESPONSE_TIMEOUT_S) -> T:
         try:
-            return await pool.within(timeout_s, result)
+            return await response
         except TimeoutError as error:
             message = f"region {self.name} did not respond within {timeout_s:g} s"
             raise RegionUnreachableError(message) from error

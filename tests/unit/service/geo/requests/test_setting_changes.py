@@ -3,11 +3,13 @@
 import asyncio
 import copy
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
 from rucket.service.geo.progress.status import _view_guarantees
@@ -16,6 +18,7 @@ from rucket.service.geo.sending import peers
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.job_controls import pause_job
+from rucket.state.rows import find_bucket
 from tests.unit.jobs.regions.restrictions.lanes import remove
 from tests.unit.service.geo.requests.clients import (
     gateways,
@@ -115,6 +118,26 @@ async def test_only_the_first_call_waits_for_a_silent_peer(sites, monkeypatch):
         while peer.is_unresponsive:
             await asyncio.sleep(0)
     await peer.ask(link.send_changes, batch)
+
+
+def _site_bucket(snapshot):
+    return find_bucket(snapshot, "site")
+
+
+async def test_a_busy_gateway_refuses_changes_to_objects_and_still_sends_settings(
+    sites, monkeypatch
+):
+    eu, us = await gateways(sites)
+    await eu.do("PUT /site?policy", public(""))
+    assert await eu.readable()
+    eu.region.links["us"].read_keys = AsyncMock(return_value=None)
+    fetches, bucket = eu.context.commits.fetches, eu.context.index.read(_site_bucket)
+    assert await fetches.fetch_newest(bucket, ObjectRef("open"))
+    monkeypatch.setattr(peers.Peer, "is_busy", True)
+
+    assert not await fetches.fetch_newest(bucket, ObjectRef("open"))
+    await us.do("DELETE /site?policy")
+    assert not await eu.readable()
 
 
 async def _publish(region):

@@ -6,84 +6,97 @@ time out because this process is busy, and requests would then skip a healthy re
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from rucket.model.errors import RegionUnreachableError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
     from rucket.ports.tasks import Promise, Tasks
 
 T = TypeVar("T")
 
-THREAD_COUNT: Final = 32
-"""The number of calls that run at once. The pool needs as many threads, and no other work."""
+TURN_COUNT: Final = 32
+"""The number of calls whose responses are awaited at once."""
 
+THREAD_COUNT: Final = 8 * TURN_COUNT
+"""The size of the pool. A call to a silent node keeps its thread after its turn has ended."""
+
+_REPEATS_MAX: Final = THREAD_COUNT // 2
 _WAITING_CALLS_MAX: Final = 4096
 
 
 class CallQueue:
-    """Runs blocking calls to one region in their order of arrival."""
+    """Runs blocking calls to one region in their order of arrival.
+
+    Args:
+        pool: Has `THREAD_COUNT` threads, and no other work.
+    """
 
     def __init__(self, region_name: str, pool: Tasks) -> None:
         self._region_name = region_name
         self._pool = pool
-        self._waiting: dict[Promise[Any], Callable[[], Any]] = {}
-        self._running_count = 0
-        self._finished_count = 0
+        self._waiting: dict[Promise[None], None] = {}
+        self._admitted: set[Promise[None]] = set()
+        self._repeat_count = 0
 
     @property
     def is_long(self) -> bool:
         """Whether requests that can be refused must leave the remaining places to the others."""
         return len(self._waiting) >= _WAITING_CALLS_MAX // 4
 
-    async def call(self, result: Promise[T], work: Callable[[], T], timeout_s: float) -> T:
-        """Runs `work` and awaits `result`, which a call to another node may set first.
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Waits until fewer than `TURN_COUNT` blocks are running. Each block must have a timeout.
 
         Raises:
-            TimeoutError: This call, or each call ahead of it, has run for at least `timeout_s`.
             RegionUnreachableError: The queue is full.
         """
-        if self._running_count < THREAD_COUNT:
-            self._start(result, work)
-            return await self._pool.within(timeout_s, result)
         if len(self._waiting) >= _WAITING_CALLS_MAX:
             message = f"too many calls to region {self._region_name} are pending"
             raise RegionUnreachableError(message)
-        self._waiting[result] = work
-        timer = self._pool.spawn(self._time_out(result, timeout_s), "time call")
+        turn: Promise[None] = self._pool.promise()
+        self._waiting[turn] = None
         try:
-            return await result
+            self._admit()
+            await turn
+            yield
         finally:
-            timer.cancel()
-            self._waiting.pop(result, None)
+            self._waiting.pop(turn, None)
+            self._admitted.discard(turn)
+            self._admit()
 
-    def time_out_waiting_calls(self) -> None:
-        """Ends the calls that have no thread yet, because their region is unresponsive."""
-        while self._waiting:
-            self._waiting.popitem()[0].set_exception(TimeoutError())
+    def start(self, result: Promise[T], work: Callable[[], T]) -> None:
+        """Starts a call that sets `result`."""
 
-    async def _time_out(self, result: Promise[Any], timeout_s: float) -> None:
-        while True:
-            was_waiting, finished_count = result in self._waiting, self._finished_count
-            await self._pool.sleep(timeout_s)
-            if not was_waiting or finished_count == self._finished_count:
-                result.set_exception(TimeoutError())
-                return
-
-    def _start(self, result: Promise[T], work: Callable[[], T]) -> None:
         async def run() -> None:
-            # A thread cannot be cancelled, so a call keeps its thread even after its timeout.
             try:
                 result.set_result(await self._pool.run_blocking(work))
             except Exception as error:  # noqa: BLE001 -- raised in the caller
                 result.set_exception(error)
-            self._running_count -= 1
-            self._finished_count += 1
-            if self._waiting:
-                oldest = next(iter(self._waiting))
-                self._start(oldest, self._waiting.pop(oldest))
 
-        self._running_count += 1
         self._pool.spawn(run(), "call region")
+
+    def repeat(self, result: Promise[T], work: Callable[[], T]) -> None:
+        """Starts a further attempt at another node, unless first attempts need the threads."""
+
+        async def run() -> None:
+            try:
+                result.set_result(await self._pool.run_blocking(work))
+            except Exception:  # noqa: BLE001 -- an error must not hide a slow response
+                return
+            finally:
+                self._repeat_count -= 1
+
+        if self._repeat_count < _REPEATS_MAX:
+            self._repeat_count += 1
+            self._pool.spawn(run(), "call region")
+
+    def _admit(self) -> None:
+        while self._waiting and len(self._admitted) < TURN_COUNT:
+            oldest = next(iter(self._waiting))
+            del self._waiting[oldest]
+            self._admitted.add(oldest)
+            oldest.set_result(None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -11,7 +11,7 @@ from rucket.ports.regions import NodeChoice, Throttled
 from rucket.service.geo.sending.call_queue import CallQueue
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Promise, Task, Tasks
@@ -70,7 +70,7 @@ class Peer:
 
     @property
     def is_busy(self) -> bool:
-        """Whether so many calls of `ask` wait for a thread that requests should be refused."""
+        """Whether so many calls of `ask` wait for their turn that requests should be refused."""
         return self._questions.is_long
 
     @property
@@ -110,8 +110,7 @@ class Peer:
         call = self._start(self.messages, result, work)
         self._data_calls.append(call)
         try:
-            with self._repeating(result, work):
-                return await self._wait(self.messages.within(RESPONSE_TIMEOUT_S, result))
+            return await self._await_any_node(result, work)
         except RegionUnreachableError:
             self._failed_data_calls.append(call)
             raise
@@ -190,42 +189,38 @@ class Peer:
 
     async def _ask_once(self, work: Callable[..., T], *arguments: Any) -> T:
         self._check_responsive()
-        try:
-            return await self._call_any_node(partial(work, *arguments))
-        except RegionUnreachableError as error:
-            if isinstance(error.__cause__, TimeoutError) and not self.is_unresponsive:
-                self.is_unresponsive = True
-                self._questions.time_out_waiting_calls()
-                self.messages.spawn(self._probe(), "probe region")
-            raise
+        async with self._questions.turn():
+            self._check_responsive()  # An earlier call may have timed out meanwhile.
+            try:
+                return await self._call_any_node(partial(work, *arguments))
+            except RegionUnreachableError as error:
+                if isinstance(error.__cause__, TimeoutError) and not self.is_unresponsive:
+                    self.is_unresponsive = True
+                    self.messages.spawn(self._probe(), "probe region")
+                raise
 
     async def _call_any_node(self, work: Callable[[], T]) -> T:
         """Makes a call that neither this process's other calls nor its rate limit can time out."""
         if isinstance(self.region, Throttled):
             work = partial(self.region.without_delay, work)
         result: Promise[T] = self.messages.promise()
-        with self._repeating(result, work):
-            return await self._wait(self._questions.call(result, work, RESPONSE_TIMEOUT_S))
+        self._questions.start(result, work)
+        return await self._await_any_node(result, work)
 
-    @contextmanager
-    def _repeating(self, result: Promise[T], work: Callable[[], T]) -> Iterator[None]:
+    async def _await_any_node(self, result: Promise[T], work: Callable[[], T]) -> T:
         """Repeats a late call at further nodes, so that one silent node does not hide a cluster."""
         if not isinstance(self.region, NodeChoice) or self.region.node_count == 1:
-            yield
-            return
+            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
         repeating = self.messages.spawn(self._repeat(self.region, result, work), "call other nodes")
         try:
-            yield
+            return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
         finally:
             repeating.cancel()
 
     async def _repeat(self, nodes: NodeChoice, result: Promise[T], work: Callable[[], T]) -> None:
         for offset in range(1, min(nodes.node_count, _NODES_ASKED_MAX)):
             await self.messages.sleep(_NEXT_NODE_AFTER_S)
-            # Calls to the silent node may fill its pool. An error must not hide a slow response.
-            with suppress(RegionUnreachableError):
-                call = partial(nodes.at_other_node, offset, work)
-                self._start(self.decisions, result, call, reports_errors=False)
+            self._questions.repeat(result, partial(nodes.at_other_node, offset, work))
 
     async def _probe(self) -> None:
         """Waits until a call no longer times out. A call that fails at once delays no request."""
@@ -252,11 +247,9 @@ class Peer:
         """
         result: Promise[T] = pool.promise()
         self._start(pool, result, partial(work, *arguments))
-        return await self._wait(pool.within(timeout_s, result), timeout_s)
+        return await self._wait(pool, timeout_s, result)
 
-    def _start(
-        self, pool: Tasks, result: Promise[T], work: Callable[[], T], *, reports_errors: bool = True
-    ) -> Task[None]:
+    def _start(self, pool: Tasks, result: Promise[T], work: Callable[[], T]) -> Task[None]:
         self._check_pending_count()
 
         async def run() -> None:
@@ -264,17 +257,16 @@ class Peer:
             try:
                 result.set_result(await pool.run_blocking(work))
             except Exception as error:  # noqa: BLE001 -- raised in the caller
-                if reports_errors:
-                    result.set_exception(error)
+                result.set_exception(error)
             finally:
                 self._pending_count -= 1
 
         self._pending_count += 1
         return pool.spawn(run(), "call region")
 
-    async def _wait(self, response: Awaitable[T], timeout_s: float = RESPONSE_TIMEOUT_S) -> T:
+    async def _wait(self, pool: Tasks, timeout_s: float, result: Promise[T]) -> T:
         try:
-            return await response
+            return await pool.within(timeout_s, result)
         except TimeoutError as error:
             message = f"region {self.name} did not respond within {timeout_s:g} s"
             raise RegionUnreachableError(message) from error

@@ -3,7 +3,6 @@
 import asyncio
 import copy
 import json
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -130,7 +129,11 @@ async def test_a_busy_gateway_refuses_changes_to_objects_and_still_sends_setting
     eu, us = await gateways(sites)
     await eu.do("PUT /site?policy", public(""))
     assert await eu.readable()
-    eu.region.links["us"].read_keys = AsyncMock(return_value=None)
+
+    async def read_keys(_request):
+        return None
+
+    eu.region.links["us"].read_keys = read_keys
     fetches, bucket = eu.context.commits.fetches, eu.context.index.read(_site_bucket)
     assert await fetches.fetch_newest(bucket, ObjectRef("open"))
     monkeypatch.setattr(peers.Peer, "is_busy", True)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.errors import NoSuchUser
 from rucket.wire.s3.protocol.error_document import message_of, status_of
 from rucket.wire.s3.protocol.operation import S3Response
 
@@ -32,6 +33,8 @@ def not_found(kind: str, name: str) -> MinioError:
 
 def error_response(error: S3Error | MinioError, request_id: str) -> S3Response:
     """Formats an error as the JSON document that MinIO's admin clients expect."""
+    if isinstance(error, NoSuchUser):  # The user was deleted during the request.
+        error = MinioError("XMinioAdminNoSuchUser", message_of(error), HTTPStatus.NOT_FOUND)
     if isinstance(error, MinioError):
         status, message = error.status, error.message
     else:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import DeleteConflict, NoSuchAccessKey, NoSuchEntity
+from rucket.model.errors import DeleteConflict, NoSuchAccessKey, NoSuchEntity, NoSuchUser
 from rucket.service.authorization.admin_actions import decide_admin_action
 from rucket.service.identity import iam, service_keys
 from rucket.service.identity.user_administration import NewAccessKey
@@ -154,7 +154,7 @@ async def _remove(call: AdminCall) -> None:
     user = call.subject(USER, _name(call), "DeleteUser")
     for _ in range(_REMOVAL_RETRIES):
         # Another region may have added a key or policy, or may have deleted or renamed the user.
-        with suppress(DeleteConflict, NoSuchEntity):
+        with suppress(DeleteConflict, NoSuchEntity, NoSuchUser):
             return await _remove_once(call, user)
         with call.context.index.snapshot() as snapshot:
             if (current := find_user_by_id(snapshot, user.id)) is None:

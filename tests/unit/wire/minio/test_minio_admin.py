@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.model.errors import InvalidArgument, SlowDown
+from rucket.service.identity import iam
 from rucket.service.minio import payload_encryption
+from rucket.service.minio import users as minio_users
 from rucket.service.minio.key_derivation_queue import REQUESTS_PER_USER_MAX, KeyDerivationQueue
 from rucket.service.minio.payload_encryption import RANDOM_BYTES, Scheme, decrypt, encrypt
 from rucket.wire.minio.api import ROUTES
@@ -244,6 +246,29 @@ def test_names_that_differ_only_in_case_are_never_merged(store: Store) -> None:
     assert _attach(store.root, "readwrite", user="Ada") == "XMinioAdminNoSuchUser"
     assert _call(store.root, "DELETE remove-user?accessKey=Ada") == "XMinioAdminNoSuchUser"
     assert (ada.get(), ada.put()) == ("ok", "AccessDenied")
+
+
+@pytest.mark.parametrize(
+    ("request_line", "expected"),
+    [
+        ("DELETE remove-user?accessKey=ada", "ok"),
+        ("PUT set-user-status?accessKey=ada&status=disabled", "XMinioAdminNoSuchUser"),
+    ],
+)
+def test_a_user_that_is_deleted_during_a_request_gets_minio_s_response(
+    store, monkeypatch, request_line, expected
+):
+    _user(store, "ada")
+    commit = minio_users.commit_user_change
+
+    async def delete_first(context, user, *arguments):
+        await iam.remove_access_key(context, user, "ada")
+        await iam.delete_iam_user(context, user)
+        return await commit(context, user, *arguments)
+
+    monkeypatch.setattr(minio_users, "commit_user_change", delete_first)
+
+    assert _call(store.root, request_line) == expected
 
 
 def test_a_user_cannot_take_the_id_of_another_key(store: Store) -> None:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rucket.model.records import NULL_VERSION
+from rucket.state.versions.tombstones import find_tombstone
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -116,5 +118,24 @@ def test_a_region_that_is_cut_off_still_deletes_a_bucket():
 
         await regions.converge()
         assert await statuses(regions, "HEAD /bucket") == [404] * 3
+
+    run_coordinated(story)
+
+
+def test_tombstones_from_a_clock_that_is_ahead_arrive_before_the_deletion():
+    async def story(regions):
+        await fill(regions, 0)
+        regions.stall_replication()
+        eu = regions.regions["eu"]
+        eu.clock.set_to(eu.client_clock.wall_ms() + 4000)
+        await regions.do("eu", "PUT /bucket/unsent", "data")
+        await regions.do("eu", "DELETE /bucket/unsent")
+
+        await regions.do("eu", "DELETE /bucket")
+
+        # Without this tombstone, a copy of the version would restore the bucket.
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+        for gateway in regions._gateways.values():
+            assert await gateway.index.look_up(find_tombstone, "bucket", "unsent", NULL_VERSION)
 
     run_coordinated(story)

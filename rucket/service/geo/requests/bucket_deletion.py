@@ -150,7 +150,8 @@ class BucketDeleter:
             return bucket_state(snapshot, name), _some_versions(snapshot, bucket) if bucket else []
 
         # Only the stream proves that the remaining versions have not been deleted.
-        if deletion.state is not None and await context.index.query(is_empty):
+        has_tombstones = Result.AHEAD not in results
+        if deletion.state is not None and has_tombstones and await context.index.query(is_empty):
             await self._merge_state(request.batch.region, deletion.state)
         state, versions = await context.index.query(read)
         removals = await self._encode(await context.index.query(_removals, name, request.objects))
@@ -221,8 +222,8 @@ class BucketDeleter:
         context = self._context
         deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
         start: bytes | None = ordered(bucket.name)
+        changes: list[RemovalChange] = []
         while context.clock.monotonic_s() < deadline_s:
-            changes: list[RemovalChange] = []
             for _ in range(_SILENT_PAGES_MAX):
                 if start is not None and not changes:
                     changes, start = await context.index.query(self._undelivered, bucket, start)
@@ -241,6 +242,11 @@ class BucketDeleter:
                     return _Delivery.DELETED
                 await self._merge_state(peer.name, theirs)
                 return _Delivery.RESTORED
+            if reply is not None and Result.AHEAD in reply.results:
+                # The peer's clock is behind, so the same tombstones must be sent again.
+                await context.tasks.sleep(RETRY_PAUSE_S)
+                continue
+            changes = []
             if start is None:
                 # The remaining versions may have arrived together with their tombstones.
                 listed = reply.batch.changes if reply else ()

@@ -648,7 +648,8 @@ _DEPLOYMENT = (
         ),
         duration_s=26,
         needs=_NEEDS_REGIONS | {Requirement.FRONT},
-        load=replace(_METADATA_LOAD, is_versioned=True),
+        # A client's first change of tags waits for the isolated peers until the region is killed.
+        load=replace(_METADATA_LOAD, is_versioned=True, client_count=12),
         hypothesis=replace(_KEEPS_SERVING, divergence_count_min=10),
     ),
 )

@@ -2,14 +2,16 @@
 
 `rucket.wire.internode.region_server` is the server.
 
-A region may have several nodes. The client uses the same node until it stops responding and then
-fails over to the next. A single bandwidth limit applies to all calls.
+A region may have several nodes. The client uses the same node until it stops responding, fails
+authentication or keeps refusing calls, and then fails over to the next. A single bandwidth limit
+applies to all calls.
 """
 
 from __future__ import annotations
 
 import ssl
 import threading
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -54,6 +56,9 @@ RESPONSE_TIMEOUT_S: Final = 60.0
 """How long a request may go without progress. Its total duration is not limited."""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
+_PIECE_METHOD: Final = "PUT"
+_FURTHER_NODES_MAX: Final = 3
+"""How many further nodes get a refused call. The reason for a refusal often applies to all."""
 
 T = TypeVar("T")
 
@@ -79,6 +84,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         self._nodes = nodes
         self._preferred_index = 0
         self._response_counts = [0] * len(nodes)
+        self._refused_calls: set[tuple[int, str]] = set()
         self._route = _Route()
         self._wait_s = wait_s
         self._closed = threading.Event()
@@ -133,7 +139,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     @override
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
         body = encode_piece(data, self._compression.compress)
-        self._send_request("PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", body)
+        self._send_request(_PIECE_METHOD, f"/uploads/{name}/{upload_id.hex()}/{number}", body)
 
     @override
     def read_keys(self, request: KeyRequest) -> KeyReply | None:
@@ -199,8 +205,9 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
 
     def _first_response(self, send: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
-        reasons, preferred = [], self._preferred_index
+        preferred = self._preferred_index
         response_count = self._response_counts[preferred]
+        failures: list[tuple[HttpClient, Exception]] = []
         for step in range(len(self._nodes)):
             index = (preferred + self._route.offset + step) % len(self._nodes)
             if self._closed.is_set():
@@ -209,15 +216,39 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
             try:
                 response = send(node)
             except REQUEST_ERRORS as error:
-                self._raise_if_unauthenticated(node, error)
-                reasons.append(f"{node.host_header}: {_cause(error)}")
+                failures.append((node, error))
             else:
                 # A slow node stays in use, because it has the unfinished uploads.
                 if index != preferred and self._response_counts[preferred] == response_count:
                     self._preferred_index = index
                 self._response_counts[index] += 1
                 return response
-        raise RegionUnreachableError(f"region {self._name} is not responding: {'; '.join(reasons)}")
+        for node, failure in failures:
+            self._raise_if_unauthenticated(node, failure)
+        reasons = "; ".join(f"{node.host_header}: {_cause(failure)}" for node, failure in failures)
+        raise RegionUnreachableError(f"region {self._name} is not responding: {reasons}")
+
+    def _first_acceptance(
+        self, send: Callable[[HttpClient], HttpResponse], path: str, size_bytes: int
+    ) -> HttpResponse:
+        """Repeats a refused call at further nodes. Returns the first refusal if none accepts it."""
+        first, response = self._first_response(lambda node: (self._nodes.index(node), send(node)))
+        if response.status in {HTTPStatus.OK, HTTPStatus.NOT_FOUND}:
+            self._refused_calls.discard((first, path))
+            return response
+        # One refusal does not justify leaving the node's unfinished uploads. Each path counts
+        # separately, because a node that cannot commit still responds to handshakes.
+        was_refused = (first, path) in self._refused_calls
+        self._refused_calls.add((first, path))
+        for step in range(1, min(len(self._nodes), _FURTHER_NODES_MAX + 1)):
+            index = (first + step) % len(self._nodes)
+            self._throttle(size_bytes)
+            with suppress(*REQUEST_ERRORS):
+                if (other := send(self._nodes[index])).status == HTTPStatus.OK:
+                    if was_refused and self._preferred_index == first:
+                        self._preferred_index = index
+                    return other
+        return response
 
     @override
     def close(self) -> None:
@@ -247,19 +278,18 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         return self._decode_response(self._body_of(response), kind)
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
+        def send(node: HttpClient) -> HttpResponse:
+            return node.exchange(
+                method, PATH + path, span.headers, body, MESSAGE_SIZE_BYTES_MAX, RESPONSE_TIMEOUT_S
+            )
+
         with begin_span("ask region", **{"rucket.region": self._name}) as span:
             begun_s = self._compression.now_s()
             self._throttle(len(body))
-            response = self._first_response(
-                lambda node: node.exchange(
-                    method,
-                    PATH + path,
-                    span.headers,
-                    body,
-                    MESSAGE_SIZE_BYTES_MAX,
-                    RESPONSE_TIMEOUT_S,
-                )
-            )
+            if method == _PIECE_METHOD:  # No other node has the piece's upload.
+                response = self._first_response(send)
+            else:
+                response = self._first_acceptance(send, path, len(body))
         self._compression.record_request(begun_s, len(body))
         return response
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 OLDEST_CLUSTER_VERSION: Final = 2
 """The initial cluster version, which applies until a command raises it."""
 
-NEWEST_CLUSTER_VERSION: Final = 9
+NEWEST_CLUSTER_VERSION: Final = 10
 """The newest cluster version that this release supports. Earlier versions are supported too.
 
 Increment this in every release that changes the rules, or that stores a table, command or field

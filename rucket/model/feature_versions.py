@@ -81,3 +81,5 @@ DEVICE_CLASSES_VERSION: Final = 9  # A node's row has the numbers and classes of
 GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regions.
 KEPT_RETRIES_VERSION: Final = 9  # A failed attempt does not postpone a requested event retry.
 TENANT_LIMITS_VERSION: Final = 9  # Rate limits and the quotas of accounts are enforced.
+
+ENCRYPTED_COPIES_VERSION: Final = 10  # A part copy can encrypt an unencrypted upload.

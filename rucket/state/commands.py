@@ -250,7 +250,8 @@ class CreateMultipartUpload(Record, frozen=True, tag=5):
 class PutPart(Record, frozen=True, tag=6):
     """Adds a part to an upload, replacing any part with the same number.
 
-    `commit_id` becomes the version ID of the part.
+    `commit_id` becomes the version ID of the part. If `replaces` is set, the outcome is
+    `Conflicted` unless the stored part has that version ID. This requires cluster version 10.
     """
 
     commit_id: Id
@@ -262,6 +263,7 @@ class PutPart(Record, frozen=True, tag=6):
     content: Content
     shares_blobs: bool = False
     blobs_begun_hlc: int = 0
+    replaces: bytes = b""
 
 
 class ChosenPart(Record, frozen=True):
@@ -356,7 +358,8 @@ class RewrapDataKey(Record, frozen=True, tag=14):
     The encryption record is replaced by `record` only if it still equals `expected`. If `upload_id`
     is set, the command applies to that incomplete upload and `version_id` is empty. `hlc` is the
     timestamp of the version. It is 0 in commands that were written before Rucket supported
-    versioning, and then refers to the current version.
+    versioning, and then refers to the current version. From cluster version 10, an empty `expected`
+    matches an unencrypted upload, which thereby becomes encrypted.
     """
 
     commit_id: Id

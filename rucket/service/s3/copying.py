@@ -6,7 +6,7 @@ the meantime, `apply` returns `Conflicted` and the copy is retried. Inline data 
 
 The data is read, verified and rewritten in these cases:
 
-- Either the source or the copy is encrypted, but not both.
+- The copy is encrypted, but the source is not.
 - The copy is an encrypted part, which needs its own encryption stream.
 - The copy's storage class uses different devices.
 - The source is encrypted and compressed, but the copy may not be.
@@ -45,6 +45,7 @@ from rucket.service.reading import (
     scan_content,
 )
 from rucket.service.s3.compressing import wants_compression
+from rucket.service.s3.copy_encryption import encrypt_upload, encryption_of_copy
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.multipart import pending_upload, put_part_command
 from rucket.service.s3.objects import StoredObject, metadata_for_rules
@@ -160,6 +161,7 @@ async def copy_object(
             await context.index.resolve(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
             )
+            reader.encryption = encryption_of_copy(reader.encryption, source)
             await reader.encryption.load_key(source.encryption, context.tasks)
             compresses = partial(wants_compression, context, bucket, key, plan.metadata)
             copied = await _copy_content(reader, source, content, plan, compresses)
@@ -222,7 +224,7 @@ async def _copy_content(
 ) -> _Copied | None:
     """Shares or rewrites the source's data. Returns None if the source has changed.
 
-    The data is rewritten if encryption is added or removed, or if the storage class uses other
+    The data is rewritten if encryption is added, or if the storage class uses other
     devices. `compresses` receives the copy's encryption record.
     """
     context = reader.context
@@ -320,6 +322,9 @@ async def copy_part(
                 plan.part_number,
                 span.size_bytes,
             )
+            if source.encryption is not None and template.encryption is None:
+                await encrypt_upload(context, name, source)
+                continue
             for record in (source.encryption, template.encryption):
                 await reader.encryption.load_key(record, context.tasks)
             copied = await _copy_part_content(reader, (source, content), span, plan, template)

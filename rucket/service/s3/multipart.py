@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -37,6 +38,7 @@ from rucket.ports.index import Table, preload
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.compressing import wants_compression
+from rucket.service.s3.copy_encryption import encrypt_part
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.objects import StoredObject, find_existing_replica, metadata_for_rules
 from rucket.service.s3.quota_checks import check_part_fits
@@ -301,6 +303,9 @@ async def complete_upload(
             if await context.index.look_up(partial(_is_pending, name)):
                 raise
             continue  # The upload has just ended, which removed its parts.
+        if any(bool(part.stream_id) == (encryption is None) for part, _ in found):
+            await _encrypt_parts(context, name, upload, requested, found)
+            continue
         parts = _summarize_parts(requested, [part for part, _ in found])
         command = CompleteMultipartUpload(
             commit_id=new_commit_id(context),
@@ -337,6 +342,24 @@ async def complete_upload(
                 metadata=metadata_for_rules(name.bucket, command.metadata, outcome.hlc),
             )
     raise ConditionalRequestConflict
+
+
+async def _encrypt_parts(
+    context: ServiceContext,
+    name: UploadName,
+    upload: MultipartUpload,
+    requested: Sequence[RequestedPart],
+    found: Sequence[tuple[Part, tuple[Extent, ...]]],
+) -> None:
+    """Encrypts the parts that were stored before a part copy encrypted the upload."""
+    if upload.template.encryption is None:
+        return  # That part copy is newer than `upload`.
+    # A concurrent request can replace a part or end the upload, which the next attempt notices.
+    with suppress(FileNotFoundError, NoSuchUpload):
+        for each, (part, extents) in zip(requested, found, strict=True):
+            if not part.stream_id:
+                stored = part, Content(extents=extents)
+                await encrypt_part(context, name, upload.template, each.part_number, stored)
 
 
 def _is_pending(name: UploadName, snapshot: Snapshot) -> bool:

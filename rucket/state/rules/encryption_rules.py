@@ -125,7 +125,7 @@ def rewrap_data_key(command: RewrapDataKey, hlc: int, transaction: Transaction) 
 
 def _rewrap_upload(command: RewrapDataKey, hlc: int, transaction: Transaction) -> Outcome:
     upload = find_upload(transaction, command.bucket_id, command.key, command.upload_id)
-    if upload is None or upload.template.encryption != command.expected:
+    if upload is None or (upload.template.encryption or b"") != command.expected:
         return Conflicted()
     template = msgspec.structs.replace(upload.template, encryption=command.record)
     row_key = upload_row_key(command.bucket_id, command.key, command.upload_id)

@@ -90,6 +90,12 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
         return no_such_bucket()  # The deleted bucket's uploads are still being removed.
     if not may_be_referenced(command.content, transaction, is_shared=command.shares_blobs):
         return Conflicted()
+    row_key = part_row_key(command.upload_id, command.part_number)
+    replaced = transaction.get_with_attachment(Table.PARTS, row_key)
+    if command.replaces and (
+        not replaced or PART.decode(replaced[0]).version_id != command.replaces
+    ):
+        return Conflicted()
     if statistics.quota is not None:
         size_bytes = command.part.size_bytes
         growth = part_growth(transaction, command.upload_id, command.part_number, size_bytes)
@@ -99,8 +105,6 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
         statistics = with_upload_bytes(statistics, upload_key, growth.size_bytes)
         put_statistics(transaction, command.bucket_id, statistics)
     acquire(command.content, transaction)
-    row_key = part_row_key(command.upload_id, command.part_number)
-    replaced = transaction.get_with_attachment(Table.PARTS, row_key)
     if replaced is not None:
         removal.release_content(CONTENT.decode(replaced[1]), row_key)
     part = msgspec.structs.replace(command.part, hlc=hlc, version_id=command.commit_id)

@@ -24,7 +24,8 @@ from rucket.service.s3.multipart import (
     put_part,
 )
 from rucket.service.s3.new_objects import metadata_of
-from rucket.state.commands import WriteCondition, encode_command
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.state.commands import RaiseClusterVersion, WriteCondition, encode_command
 from rucket.state.rows import CONTENT, OBJECT, object_row_key
 from tests.unit.service.actions import DESCRIPTION, find, finder, put, read
 from tests.unit.service.encryption.keys import ring
@@ -215,9 +216,9 @@ def test_an_upload_of_one_empty_part_reads_as_nothing(world: World) -> None:
 
 @pytest.mark.parametrize("size_bytes", SIZES.values(), ids=SIZES)
 @pytest.mark.parametrize(
-    ("before", "after"), [(WITH_KEY, ON), (ON, WITH_KEY)], ids=["to encrypted", "to plain"]
+    ("before", "after"), [(WITH_KEY, ON), (ON, WITH_KEY)], ids=["plain source", "no default"]
 )
-def test_a_copy_is_encrypted_as_it_was_asked_to_be(
+def test_a_copy_is_encrypted_if_the_server_encrypts_or_its_source_is_encrypted(
     before: ObjectEncryption, after: ObjectEncryption, size_bytes: int
 ) -> None:
     """Bytes are written again where they have to be, and described as the source."""
@@ -228,8 +229,8 @@ def test_a_copy_is_encrypted_as_it_was_asked_to_be(
     world.use(after)
     copy = _copy(world, "source", "copy")
 
-    assert (copy.encryption is not None) == after.is_enabled
-    assert (find(world, "copy").encryption is not None) == after.is_enabled
+    assert copy.encryption is not None
+    assert find(world, "copy").encryption is not None
     assert (copy.etag, copy.checksum) == (source.etag, source.checksum)
     assert world.run(read(world, "copy")) == world.run(read(world, "source")) == data
     assert world.is_at_rest()
@@ -248,21 +249,17 @@ def test_an_encrypted_copy_of_an_encrypted_object_shares_its_blobs(world: World)
 
 
 def test_a_copy_of_parts_is_one_object_whose_streams_are_known(world: World) -> None:
-    """Shared, written again as plaintext, and encrypted anew."""
     name = _begin(world, "key")
     datas = [content(PART_SIZE_BYTES_MIN, 1), content(99, 2)]
     _complete(world, name, [_upload(world, name, n, data) for n, data in enumerate(datas, 1)])
     whole = b"".join(datas)
 
     copies = {"shared": _copy(world, "key", "shared"), "twice": _copy(world, "shared", "twice")}
-    blob_count = len(world.blobs.finished)
     world.use(WITH_KEY)
-    copies["plain"] = _copy(world, "twice", "plain")
-    world.use(ON)
-    copies["again"] = _copy(world, "plain", "again")
+    copies["no default"] = _copy(world, "twice", "no default")
 
-    assert blob_count == len(datas)
-    assert [len(find(world, key).streams) for key in copies] == [2, 2, 0, 0]
+    assert len(world.blobs.finished) == len(datas)
+    assert [len(find(world, key).streams) for key in copies] == [2, 2, 2]
     span = ByteSpan(PART_SIZE_BYTES_MIN - 10, 30)
     for key, stored in copies.items():
         assert stored.etag == find(world, key).etag == hashlib.md5(whole).hexdigest()
@@ -276,10 +273,7 @@ def test_a_copy_that_an_earlier_version_made_of_parts_is_read(world: World) -> N
     name = _begin(world, "key")
     datas = [content(PART_SIZE_BYTES_MIN, 1), content(99, 2)]
     _complete(world, name, [_upload(world, name, n, data) for n, data in enumerate(datas, 1)])
-    world.use(WITH_KEY)
-    _copy(world, "key", "plain")
-    world.use(ON)
-    _copy(world, "plain", "written again")
+    world.run(put(world, "written again", b"".join(datas)))
     metadata, stored = _row(world, "written again")
     parts = tuple(msgspec.structs.replace(part, stream_id=b"") for part in find(world, "key").parts)
     earlier = msgspec.structs.replace(metadata, etag=find(world, "key").etag, parts=parts)
@@ -297,11 +291,12 @@ def test_a_copy_that_an_earlier_version_made_of_parts_is_read(world: World) -> N
 @pytest.mark.parametrize("size_bytes", [500, 200_000])
 @pytest.mark.parametrize("source_is", [WITH_KEY, ON], ids=["plain source", "encrypted source"])
 @pytest.mark.parametrize("upload_is", [WITH_KEY, ON], ids=["plain upload", "encrypted upload"])
-def test_a_copied_part_is_encrypted_as_its_upload(
+def test_a_copied_part_is_encrypted_if_its_upload_or_its_source_is(
     source_is: ObjectEncryption, upload_is: ObjectEncryption, size_bytes: int
 ) -> None:
     """From any source; a span of it."""
     world = World(encryption=source_is)
+    world.run(world.gateway.commits.commit(RaiseClusterVersion(bytes(16), NEWEST_CLUSTER_VERSION)))
     data = content(size_bytes)
     world.run(put(world, "source", data))
     world.use(upload_is)
@@ -315,7 +310,7 @@ def test_a_copied_part_is_encrypted_as_its_upload(
 
     wanted = data[span.offset : span.end]
     assert part.etag == hashlib.md5(wanted).hexdigest()
-    assert bool(part.encryption) == bool(completed.encryption) == upload_is.is_enabled
+    assert bool(part.encryption) == bool(completed.encryption) == (ON in (source_is, upload_is))
     assert world.run(read(world, "key")) == wanted
     assert world.is_at_rest()
 

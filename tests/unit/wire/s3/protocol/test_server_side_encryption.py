@@ -98,11 +98,12 @@ def _customer_headers(key: bytes, prefix: str = HEADER) -> dict[str, str]:
 
 def _customers_client(setting: Setting) -> Client:
     settings = replace(setting.node.gateway.settings, customer_keys_without_tls=True)
-    return Client(make_app(replace(setting.node.gateway, settings=settings)), ALICE)
+    gateway = replace(setting.node.gateway, settings=settings, encryption=WITH_KEY)
+    return Client(make_app(gateway), ALICE)
 
 
 async def test_a_customer_s_key_is_changed_by_a_copy_onto_itself() -> None:
-    """And taken away: there is no other way to do either without sending the bytes again."""
+    """A copy without a new key uses the server's master key instead."""
     setting = Setting()
     client = _customers_client(setting)
     old, new = b"o" * 32, b"n" * 32
@@ -120,6 +121,7 @@ async def test_a_customer_s_key_is_changed_by_a_copy_onto_itself() -> None:
 
     assert (rotated.status, got.status, got.body) == (200, 200, b"bytes")
     assert (opened.status, got_openly.status, got_openly.body) == (200, 200, b"bytes")
+    assert got_openly.headers[HEADER] == "AES256"
 
 
 async def test_an_upload_that_is_completed_without_its_key_answers_no_digest_of_it() -> None:

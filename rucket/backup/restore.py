@@ -31,7 +31,7 @@ from rucket.model.errors import ConfigurationError, CorruptionError, UnknownForm
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.delivery.notification_streams import skip_pending_notifications
-from rucket.state.regions.restore_notes import stored_region_name
+from rucket.state.regions.restore_notes import may_rejoin, stored_region_name
 from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
@@ -149,8 +149,9 @@ def _restore(
         with index.transaction() as transaction:
             delete_stream(EVENTS, transaction)  # the log records for pending events are gone
             skip_pending_notifications(transaction)
-            if stored_region_name(transaction):
-                CLOSURE.store(transaction, Closure(Reason.RESTORED.value, SystemClock().wall_ms()))
+            now_ms = SystemClock().wall_ms()
+            if stored_region_name(transaction) or may_rejoin(transaction, now_ms):
+                CLOSURE.store(transaction, Closure(Reason.RESTORED.value, now_ms))
         index.sync()
         with index.snapshot() as snapshot:
             write_checkpoint(disk, directory.checkpoints, snapshot)

@@ -14,7 +14,7 @@ from tests.support.clients import code_of
 from tests.support.forked_rucket import ForkedRucket, run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions
-from tests.support.server import ROOT, RucketProcess
+from tests.support.server import ROOT
 from tests.support.transcripts import Procedure
 
 EU, US = NAMES
@@ -97,19 +97,6 @@ def test_a_restored_region_trusts_only_the_root_key(tmp_path, stack):
     assert code_of(client(eu, key=key).list_buckets) == "InvalidAccessKeyId"
 
 
-def test_a_server_that_serves_no_clients_can_be_administered(tmp_path, stack):
-    server = RucketProcess(tmp_path, {"server": {"serves_clients": False, "workers": 1}})
-    server.spawn()
-    stack.callback(server.kill)
-    server.wait_live()
-    wait_until(lambda: status_of(server, "/minio/health/ready?scope=node") == 200, "the start")
-
-    assert not server.is_ready()
-    assert code_of(client(server).list_buckets) == "ServiceUnavailable"
-    assert run_rucket("admin", "user", "list", "-e", server.endpoint).returncode == 0
-    assert "serves_clients" in run_rucket("geo", "serve", "--yes", "-e", server.endpoint).stderr
-
-
 def rucket(server, *words):
     server.write_config()
     return run_rucket(*words, "-c", str(server.config_path))
@@ -121,16 +108,41 @@ def restore_offline(server, backup):
 
 
 @pytest.mark.slow
-def test_a_restored_region_without_geo_does_not_claim_to_have_caught_up(tmp_path, stack):
+def test_a_restored_region_without_geo_serves_only_after_an_override(tmp_path, stack):
+    def assert_closed():
+        wait_until(lambda: status_of(eu, "/minio/health/ready?scope=node") == 200, "the start")
+        assert not eu.is_ready()
+        assert code_of(client(eu).get_object, Bucket="files", Key="key") == "ServiceUnavailable"
+        assert "no [geo] settings" in rucket(eu, "geo", "status").stdout
+        assert rucket(eu, "geo", "serve").returncode == 1
+
     eu = back_up_region(Regions(tmp_path), tmp_path / "backup", stack)
     shutil.rmtree(eu.data_dir)
     del eu.config["geo"]
     eu.start()
     assert status_of(eu, "/minio/health/caught-up") == 200
 
-    assert rucket(eu, "restore", str(tmp_path / "backup")).returncode == 0
+    assert "`rucket geo serve`" in rucket(eu, "restore", str(tmp_path / "backup")).stdout
 
+    assert_closed()
+    assert rucket(eu, "geo", "serve", "--yes").returncode == 0
+    eu.stop()
+    eu.start()
+    assert client(eu).get_object(Bucket="files", Key="key")["Body"].read() == _BODY
     assert status_of(eu, "/minio/health/caught-up") == 503
+
+    # The override does not cover a later restore, and neither do the sessions of the backup.
+    made = client(eu, "sts").get_session_token()["Credentials"]
+    session = client(
+        eu, "sts", (made["AccessKeyId"], made["SecretAccessKey"], made["SessionToken"])
+    )
+    assert rucket(eu, "backup", str(tmp_path / "directory")).returncode == 0
+    eu.stop()
+    restore_offline(eu, tmp_path / "directory")
+    eu.spawn()
+    eu.wait_live()
+    assert_closed()
+    assert code_of(session.get_caller_identity) == "ServiceUnavailable"
 
 
 def test_a_closed_region_declares_no_peer_away(tmp_path, stack):
@@ -212,26 +224,6 @@ def test_a_restored_region_does_not_rely_on_an_old_absence(tmp_path, stack):
     assert client(eu).head_object(Bucket="logs", Key="kept")
 
 
-def test_a_server_that_serves_no_clients_refuses_earlier_sessions(tmp_path, stack):
-    """A backup does not know about the sessions that were revoked later."""
-    server = stack.enter_context(RucketProcess(tmp_path, {"server": {"workers": 1}}))
-
-    def new_session():
-        made = client(server, "sts").get_session_token()["Credentials"]
-        return client(
-            server, "sts", (made["AccessKeyId"], made["SecretAccessKey"], made["SessionToken"])
-        )
-
-    earlier = new_session()
-    server.stop()
-    server.config["server"]["serves_clients"] = False
-    server.spawn()
-    server.wait_live()
-
-    assert code_of(earlier.get_caller_identity) == "ServiceUnavailable"
-    assert new_session().get_caller_identity()
-
-
 def back_up_region(regions, target, stack):
     """Returns the stopped server of a region, whose cluster backup is in `target`."""
     eu = regions.servers[EU]
@@ -292,9 +284,11 @@ def test_a_running_store_refuses_clients_during_a_restore(tmp_path, stack, is_ov
         assert rucket(eu, "geo", "serve", "--yes").returncode == 0
         assert eu.is_ready()
     assert rucket(eu, "restore", str(backup)).returncode == 0
+    assert_closed()
+    assert rucket(eu, "geo", "serve", "--yes").returncode == 0
     assert s3.get_object(Bucket="files", Key="key")["Body"].read() == _BODY
 
-    # The override of the restore does not cover the catch-up.
+    # Neither override covers the catch-up.
     eu.stop()
     eu.config["geo"] = regions.geo
     regions.start_closed(EU, stack)

@@ -76,6 +76,7 @@ def _restore(directory, stack, regions, **settings):
     regions.servers[EU].kill()
     restored = _start_replacement(directory, stack, **settings)
     rucket_output("restore", str(directory / "backup"), "-c", str(restored.config_path))
+    rucket_output("geo", "serve", "--yes", "-e", restored.endpoint)
     return restored
 
 

@@ -314,6 +314,7 @@ KINDS_OF_NOTES = (
     _plain_kind(serving.CLOSURE, serving.Closure("rolled-back", 1234, HLC)),
     _plain_kind(serving.OPENING, serving.Opening("new", 1234, HLC, is_override=True)),
     _plain_kind(serving.FIRST_DEPLOYMENT, b""),
+    _plain_kind(serving.SERVES_ALONE, 1234),
     _plain_kind(serving.WAITS["eu"], "region eu has not joined yet"),
     Kind("geo/eu", "told", _report_sent, lambda r: watermarks.replicated_by_all(r.index, ["eu"])),
     Kind(

@@ -173,6 +173,11 @@ def _print_restored(backup: ClusterBackup, report: RestoreReport) -> None:
             f"LEFT OUT  {report.skipped_key_count} access keys, because the sealing key is "
             "unavailable. Create new keys for the users"
         )
+    if report.is_closed:
+        typer.echo(
+            "The backup belongs to a replicated region, so the store serves no clients yet. Add "
+            "the [geo] settings. If the other regions are lost, run `rucket geo serve`"
+        )
     for problem in report.problems:
         typer.echo(f"LEFT OUT  {one_line(problem)}")
     if report.left_out_count:

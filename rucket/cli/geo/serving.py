@@ -29,8 +29,6 @@ def serving_fields(serving: dict[str, Any] | None) -> dict[str, str]:
     """Returns the status fields for an unusual state. Earlier releases send no report."""
     if serving is None:
         return {}
-    if serving["state"] == "disabled":
-        return {"serves clients": "no, because server.serves_clients is false"}
     since = f" since {format_time(serving['since_ms'])}" if serving["since_ms"] else ""
     if serving["state"] == "serving":
         return {"serves clients": f"by an override{since}"} if serving["is_override"] else {}

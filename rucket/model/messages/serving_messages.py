@@ -13,8 +13,6 @@ class ServingState(enum.StrEnum):
 
     SERVING = "serving"
     CATCHING_UP = "catching-up"
-    DISABLED = "disabled"
-    """The setting ``server.serves_clients`` is false."""
 
 
 class ServingView(msgspec.Struct, frozen=True):

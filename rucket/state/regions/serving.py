@@ -10,7 +10,7 @@ from typing import Final
 
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.records import Hlc, Record
-from rucket.state.notes import RAW, TEXT, Note, packed
+from rucket.state.notes import RAW, TEXT, Note, packed, unsigned
 
 STREAM: Final = "serving"
 
@@ -24,7 +24,7 @@ class Reason(enum.StrEnum):
     ROLLED_BACK = "rolled-back"
     OUTDATED = "outdated"
     RESTORING = "restoring"
-    """A backup is being restored into the running store. Only this reason needs no peers."""
+    """A backup is being restored into the running store."""
 
 
 class Closure(Record, frozen=True):
@@ -59,6 +59,12 @@ CLOSURE: Final = Note(STREAM, b"closure", packed(msgpack_decoder(Closure)), None
 
 OPENING: Final = Note(STREAM, b"opening", packed(msgpack_decoder(Opening)), None)
 """The end of the last catch-up."""
+
+SERVES_ALONE: Final = Note(STREAM, b"alone", unsigned(8), None)
+"""The `closed_ms` of a closure that an operator has overridden for as long as `[geo]` is missing.
+
+The closure itself stays, because the region must still catch up when it rejoins.
+"""
 
 FIRST_DEPLOYMENT: Final = Note(STREAM, b"first", RAW, None)
 """Exists if no region had data when this region was created, so silent peers need no wait."""

@@ -6,7 +6,9 @@ from functools import partial
 
 from rucket.backup.cluster_backup import choose_backup, restore_cluster
 from rucket.model.errors import CommitUnknownError
+from rucket.model.messages.serving_messages import ServingState
 from rucket.ports.database import DatabaseUnavailableError
+from rucket.service.geo.serving.serving_status import ServeRequest, serve_now
 from rucket.state.grants.pending_grants import reported_progress
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.product import claims, database_faults, liveness
@@ -130,6 +132,21 @@ async def restore(deployment, region, target, backup):
         fault = deployment.tasks.spawn(database_faults.any_planned(deployment, region), "fault")
         region.procedures.append(fault)
     await deployment.until(attempt, f"the restore into {region.name}")
+    await deployment.until(partial(_try_serve, region.nodes[0]), f"the opening of {region.name}")
+
+
+async def _try_serve(server):
+    """Runs `rucket geo serve --yes`, which the restored backup of a region needs."""
+    if not server.running_gateways():
+        return False
+    with server.onlooker() as context:
+        try:
+            view = await context.tasks.spawn(serve_now(context, ServeRequest()), "serve")
+        except (DatabaseUnavailableError, CommitUnknownError):
+            if not server.region.database:
+                raise
+            return False
+    return view.state is ServingState.SERVING
 
 
 async def _try_restore(deployment, server, target, backup):

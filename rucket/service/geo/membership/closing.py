@@ -26,6 +26,7 @@ from rucket.state.regions.serving import (
     CLOSURE,
     FIRST_DEPLOYMENT,
     OPENING,
+    SERVES_ALONE,
     STREAM,
     WAITS,
     Closure,
@@ -175,6 +176,10 @@ async def open_region(
         # An opening would also waive the catch-up that follows the restore of a region.
         await store_notes(context, STREAM, CLOSURE.deletion())
         _logger.warning("an operator has made this store serve clients during a restore")
+        return
+    if not context.settings.other_regions:
+        await store_notes(context, STREAM, SERVES_ALONE.update(closure.closed_ms))
+        _logger.warning("an operator has made this region serve clients without the other regions")
         return
     if has_old_absences(closure):
         for name in context.settings.other_regions:

@@ -24,7 +24,7 @@ from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.regions.restore_notes import is_recorded_restore, may_rejoin
-from rucket.state.regions.serving import CLOSURE, OPENING, Closure, Reason
+from rucket.state.regions.serving import CLOSURE, OPENING, SERVES_ALONE, Closure, Reason
 from rucket.state.rows import BUCKET, USER
 from rucket.state.rules.bucket_merging import joined_region_name
 
@@ -91,7 +91,7 @@ def find_closure(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> 
     """Returns why this store serves no clients, also before its join has recorded that."""
     closure = CLOSURE.read(snapshot)
     if not settings.other_regions:
-        return closure if closure is not None and closure.reason == Reason.RESTORING else None
+        return _closure_without_peers(snapshot, settings, closure, now_ms)
     if closure is not None or joined_region_name(snapshot) or OPENING.exists(snapshot):
         return closure
     if may_rejoin(snapshot, now_ms):
@@ -99,6 +99,18 @@ def find_closure(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> 
     # An administrator may create users in a closed region, but no buckets.
     has_data = snapshot.scan(Table.BUCKETS, b"", None, 1) or has_own_data(snapshot)
     return None if has_data else Closure(Reason.NEW.value, 0)
+
+
+def _closure_without_peers(
+    snapshot: Snapshot, settings: ServiceSettings, closure: Closure | None, now_ms: int
+) -> Closure | None:
+    if closure is not None and closure.reason == Reason.RESTORING:
+        return closure
+    if settings.region_rank is not None:
+        return None  # The operator has removed all other regions.
+    if closure is None and may_rejoin(snapshot, now_ms):
+        closure = Closure(Reason.RESTORED.value, 0)  # Earlier releases stored no closure.
+    return None if closure is None or SERVES_ALONE.read(snapshot) == closure.closed_ms else closure
 
 
 def current_closure(context: ServiceContext) -> Closure | None:

@@ -85,8 +85,8 @@ async def record_empty_start(context: ServiceContext) -> None:
     await store_notes(context, REJOIN_STREAM, FIRST_PEERS.update(peers))
 
 
-async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
-    """Records whether the backup that is being restored belongs to a region."""
+async def record_origin(context: ServiceContext, backup: IndexReader) -> bool:
+    """Records and returns whether the backup that is being restored belongs to a region."""
     name = await context.tasks.run_blocking(backup.read, _backed_up_region)
     version, notes = context.index.read(cluster_version), []
     if name is not None and version >= EXPIRATIONS_VERSION:
@@ -96,6 +96,7 @@ async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
         notes.append(STANDALONE.update(b"") if name is None else BACKED_UP_REGION.update(name))
     if notes:
         await store_notes(context, REJOIN_STREAM, *notes)
+    return name is not None
 
 
 def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:

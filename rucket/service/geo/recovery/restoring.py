@@ -57,7 +57,7 @@ from rucket.state.compression_totals import compression_totals
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.notes import Note, packed
 from rucket.state.regions.restore_notes import JOINED_AS
-from rucket.state.regions.serving import CLOSURE, Reason
+from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.set_aside import totals_by_target
@@ -134,6 +134,7 @@ class RestoreReport:
         problems: The versions that this run could not restore, each with the reason.
         skipped_key_count: The number of access keys that were left out, because the sealing key
             is unavailable.
+        is_closed: Whether the store serves no clients, because the backup belongs to a region.
     """
 
     bucket_count: int = 0
@@ -143,6 +144,7 @@ class RestoreReport:
     left_out_count: int = 0
     problems: list[str] = field(default_factory=list)
     skipped_key_count: int = 0
+    is_closed: bool = False
 
 
 class Restore:
@@ -186,10 +188,16 @@ class Restore:
             full_sync = following
         # Events come last, because their consumers may read the objects.
         await restore_set_aside(self._context, self._source.index)
-        await record_origin(self._context, self._source.index)  # This renews the deadline.
+        # This renews the deadline.
+        is_region = await record_origin(self._context, self._source.index)
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
-        await store_notes(self._context, CLOSURE.stream, CLOSURE.deletion())
+        if is_region:
+            closure = Closure(Reason.RESTORED.value, self._context.clock.wall_ms())
+            await store_notes(self._context, CLOSURE.stream, CLOSURE.update(closure))
+            self._report.is_closed = self._context.settings.region_rank is None
+        else:
+            await store_notes(self._context, CLOSURE.stream, CLOSURE.deletion())
         committed(await self._context.commits.commit(EndStream(self._new_id(), _PROGRESS.stream)))
         return self._report
 

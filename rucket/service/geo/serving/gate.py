@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
-from rucket.service.geo.membership.joining import current_closure
+from rucket.service.geo.membership.joining import current_closure, find_closure
 from rucket.state.regions.serving import CLOSURE, Reason
 
 if TYPE_CHECKING:
@@ -39,9 +39,10 @@ _RESTORING: Final = (
     "A backup is being restored into this store. If the restore was interrupted, run `rucket "
     "restore` again."
 )
-_DISABLED: Final = (
-    "This server serves only administrative requests that are signed with the root key, because "
-    "server.serves_clients is false. Use another region."
+_DETACHED: Final = (
+    "This server has the old state of a replicated region, and no [geo] settings. It serves only "
+    "administrative requests that are signed with the root key. Add the [geo] settings, so that it "
+    "catches up. If the other regions are lost, run `rucket geo serve`."
 )
 
 
@@ -50,18 +51,16 @@ class ServingGate:
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
-        self._is_enforced = self._is_disabled = False
+        self._is_enforced = False
         self._asks_until_s = 0.0
         self._asking_count = self._verifying_count = 0
-        self._may_be_unjoined = False
+        self._may_lack_note = True
         self._read_closure = CLOSURE.reader()
 
     def start(self, peers: Iterable[Peer], open_log: Callable[[], LogReader] | None) -> None:
         """Asks the peers whether this region was rolled back. Call this before any request."""
         context = self._context
-        self._is_disabled = not context.settings.serves_clients
         self._is_enforced = True
-        self._may_be_unjoined = bool(context.settings.other_regions)
         self._asks_until_s = context.clock.monotonic_s() + ASK_S_MAX
         for peer in peers:
             self._asking_count += 1
@@ -107,25 +106,27 @@ class ServingGate:
         """Returns whether clients must be refused. `index` replaces the context's index."""
         if not self._is_enforced:
             return False
-        if self._is_disabled or self._verifying_count or self.is_asking:
+        if self._verifying_count or self.is_asking:
             return True
-        if self._may_be_unjoined:
+        if self._may_lack_note:
             if current_closure(self._context) is not None:
                 return True
-            self._may_be_unjoined = False  # Any later closure has a note.
-        closure = (index or self._context.index).read(self._read_closure)
-        has_peers = bool(self._context.settings.other_regions)
-        return closure is not None and (has_peers or closure.reason == Reason.RESTORING)
+            self._may_lack_note = False  # Any later closure has a note.
+        index = index or self._context.index
+        if index.read(self._read_closure) is None:
+            return False
+        settings, now_ms = self._context.settings, self._context.clock.wall_ms()
+        return index.read(lambda snapshot: find_closure(snapshot, settings, now_ms)) is not None
 
     def refusal(self) -> ServiceUnavailable | None:
         """Returns the error for clients, or None if the gate is open."""
         if not self.is_closed():
             return None
-        if self._is_disabled:
-            return ServiceUnavailable(_DISABLED)
-        return ServiceUnavailable(
-            _CATCHING_UP if self._context.settings.other_regions else _RESTORING
-        )
+        if self._context.settings.other_regions:
+            return ServiceUnavailable(_CATCHING_UP)
+        closure = current_closure(self._context)
+        is_detached = closure is not None and closure.reason != Reason.RESTORING
+        return ServiceUnavailable(_DETACHED if is_detached else _RESTORING)
 
     def require_open(self) -> None:
         """Raises the `refusal`, if there is one."""
@@ -144,7 +145,7 @@ class ServingGate:
         if not self.is_closed():
             return
         closure, session = current_closure(self._context), requester.session
-        if closure is None and not needs_quorum and not self._is_disabled:
+        if closure is None and not needs_quorum:
             return
         # An older session may have been revoked in the changes that this region lacks.
         closed_ms = (closure and closure.closed_ms) or self._context.settings.started_at_ms

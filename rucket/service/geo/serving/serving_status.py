@@ -24,6 +24,10 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
 
 _NEEDED_JOBS: Final = (JobName.REGION_REPLICATION, JobName.REGION_COMPARISON)
+_DETACHED: Final = (
+    "this server has no [geo] settings. Add them, and restart the server. If the other regions are "
+    "lost, run `rucket geo serve --yes`"
+)
 
 
 class ServeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -40,8 +44,6 @@ class ServeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def view_serving(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> ServingView:
     """Returns the state. During a catch-up, this reads one row for each bucket."""
-    if not settings.serves_clients:
-        return ServingView(ServingState.DISABLED)
     if (closure := find_closure(snapshot, settings, now_ms)) is None:
         if (opening := OPENING.read(snapshot)) is None or not opening.opened_ms:
             return ServingView(ServingState.SERVING)
@@ -55,6 +57,8 @@ def view_serving(snapshot: Snapshot, settings: ServiceSettings, now_ms: int) -> 
     ]
     if closure.reason == Reason.RESTORING:
         waits = ["a restore has not finished. If it was interrupted, run `rucket restore` again"]
+    elif not settings.other_regions:
+        waits = [_DETACHED]
     elif not joined_region_name(snapshot) and has_own_data(snapshot):
         waits.append("this region has not joined the other regions. Run `rucket geo join`")
     waits += filter(None, (WAITS[name].read(snapshot) for name in settings.other_regions))
@@ -80,11 +84,6 @@ async def serve_now(context: ServiceContext, request: ServeRequest) -> ServingVi
         InvalidRequest: The request cannot make this region serve clients.
     """
     settings, now_ms = context.settings, context.clock.wall_ms()
-    if not settings.serves_clients and not request.first_deployment:
-        raise InvalidRequest(
-            "This server serves no clients, because server.serves_clients is false. Remove that "
-            "setting, and restart the server."
-        )
     if (closure := current_closure(context)) is not None:
         if request.first_deployment and closure.reason != Reason.NEW:
             raise InvalidRequest(

@@ -12,12 +12,15 @@ from rucket.model.records import AccessKey, Content, User
 from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket
 from rucket.service.geo.membership.former_peers import record_removal_of_peers
-from rucket.service.geo.membership.joining import join_if_new
+from rucket.service.geo.membership.joining import find_closure, join_if_new
 from rucket.service.geo.membership.rejoining import DetachedCommits
+from rucket.service.geo.serving.gate import ServingGate
+from rucket.service.geo.serving.serving_status import ServeRequest, serve_now
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.changes import VersionChange
 from rucket.state.regions.restore_notes import records_changes
+from rucket.state.regions.serving import CLOSURE, Reason
 from rucket.state.rows import find_access_key, find_bucket, find_object, find_user
 from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import name_of
@@ -105,6 +108,22 @@ async def test_changes_between_a_restore_and_the_rejoin_reach_every_region(polic
         assert bucket_of(each).configurations.get(POLICY) == policy
         assert not object_of(each, "deleted")
         assert object_of(each, "tagged").tags == {"checked": "yes"}
+
+
+@pytest.mark.parametrize("has_note", [True, False])
+async def test_a_restored_region_without_geo_is_closed_until_an_override(has_note):
+    sites, eu, _ = await regions()
+    site = await restore(sites, eu)
+    if not has_note:  # Release 0.7.0 stored no closure.
+        site.index.delete(Table.STREAMS, CLOSURE.row_key())
+    gate = ServingGate(site.gateway)
+    gate.start((), None)
+
+    assert "rucket geo serve" in str(gate.refusal())
+    await serve_now(site.gateway, ServeRequest())
+    assert not gate.is_closed()
+    with_geo = replace(site.gateway.settings, other_regions=("us",))
+    assert find_closure(site.index, with_geo, 0).reason == Reason.RESTORED
 
 
 async def test_rejoining_undoes_an_expiration_under_the_rules_of_the_backup():

@@ -82,8 +82,6 @@ class ReplicationTargetSettings(Section):
         ca_pem: the text of those certificates, as an alternative to `ca_file`.
         fallback_urls: URLs of other nodes of the same cluster. After a failed request, Rucket
             continues with the next URL.
-        keep_encryption: request SSE-S3 for the replicas of SSE-S3 objects. Otherwise, the
-            destination bucket decides whether they are encrypted.
     """
 
     name: Annotated[str, AfterValidator(_name)]
@@ -95,7 +93,6 @@ class ReplicationTargetSettings(Section):
     ca_file: Path | None = None
     ca_pem: Annotated[str, AfterValidator(check_ca_pem)] = ""
     fallback_urls: tuple[Annotated[str, AfterValidator(check_url)], ...] = ()
-    keep_encryption: bool = False
 
     @model_validator(mode="after")
     def _check_connection(self) -> Self:

@@ -23,11 +23,14 @@ PART = b"0123456789abcdef" * (5 * 2**16)
 
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory):
-    """One that encrypts, and one that doesn't."""
+    """The first server encrypts every object, and the second only on request."""
     directory = tmp_path_factory.mktemp("replication")
     keys = {"enabled": True, "master_key": "5e" * 32, "customer_keys_without_tls": True}
     encryption = {"storage": {"encryption": keys}}
-    left, right = RucketProcess(directory / "left", encryption), RucketProcess(directory / "right")
+    left = RucketProcess(directory / "left", encryption)
+    right = RucketProcess(
+        directory / "right", {"storage": {"encryption": {"master_key": "6f" * 32}}}
+    )
     left.config["replication"] = {"targets": [target_settings("right", right)], "timeout_s": 5}
     right.config["replication"] = {"targets": [target_settings("left", left, users=["alice"])]}
     with left, right:
@@ -210,6 +213,18 @@ def test_locks_acls_and_classes_arrive(servers):
     assert (grants(left, "locked-here"), grants(right, "locked-there")) == (2, 1)
     left.put_object_acl(Bucket="locked", Key="key", ACL="private")
     _wait(lambda: grants(left, "locked-here"), 1)
+
+
+def test_the_replica_of_an_encrypted_object_is_encrypted(servers):
+    left, right = map(_client, servers)
+    create_versioned(left, "encrypted")
+    create_versioned(right, "encrypted")
+    replicate(left, "encrypted", replication_rule("arn:aws:s3:right::encrypted"))
+
+    left.put_object(Bucket="encrypted", Key="key", Body=b"secret")
+
+    _wait(lambda: _status(left, "encrypted", "key"), "COMPLETED")
+    assert right.head_object(Bucket="encrypted", Key="key")["ServerSideEncryption"] == "AES256"
 
 
 def test_what_only_the_client_can_read_stays_on_the_server(servers):

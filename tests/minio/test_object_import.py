@@ -215,7 +215,8 @@ def test_encrypted_objects_move_over_tls_and_sse_c_is_named(tmp_path, server):
         assert "--source-ca" in _import(source, server, bucket, exit_code=1)["error"]
         arguments = bucket, "--source-ca", str(endpoint.ca_file), "--finish"
         report = _import(source, server, *arguments, exit_code=1)
-        assert {each["key"] for each in report["problems"]} == {"c", "aws:kms"}
+        refused = {"c", "AES256", "AES256-2", "aws:kms", "aws:kms-2"}
+        assert {each["key"] for each in report["problems"]} == refused
         arguments = *arguments, "--accept-losses"
         report = _import(source, server, *arguments, exit_code=1)
         assert [(p["key"], "SSE-C" in p["reason"]) for p in report["problems"]] == [("c", True)]

@@ -18,7 +18,7 @@ _POD_CA_FILE = "/tls/ca.crt"
 
 def target_settings(link: CopyLink) -> dict[str, Any]:
     """Return a link's target, without its address and its secret key."""
-    return {"name": link.target, "access_key": link.access_key_id, "keep_encryption": True}
+    return {"name": link.target, "access_key": link.access_key_id}
 
 
 def address_settings(source_name: str, destination_name: str, topology: Topology) -> dict[str, Any]:

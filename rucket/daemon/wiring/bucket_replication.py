@@ -62,9 +62,7 @@ def build_replication(
                 target.access_key, target.secret_key.get_secret_value(), target.region
             )
             s3 = S3Peer(peer, credentials, tasks, context.clock)
-            destination = RemoteTarget(
-                context, name, s3, throttle.wait_s, keeps_encryption=target.keep_encryption
-            )
+            destination = RemoteTarget(context, name, s3, throttle.wait_s)
             lanes = Lanes(LARGE_SIZE_BYTES_MIN)
         observer = metrics.for_target(name)
         held, concurrency = HeldKeys(context, guard), replication.objects_at_once

@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from rucket.migration.objects.report import BucketReport, Options
     from rucket.migration.objects.source import SourceBucket
-    from rucket.migration.objects.target import TargetBucket
 
 HIDDEN_OBJECTS: Final = '"Hidden objects" in the guide "Moving from MinIO"'
 MISLEADING_ETAGS: Final = (
@@ -37,14 +36,8 @@ def listing_caveats(source: SourceBucket, options: Options) -> list[str]:
     return caveats
 
 
-async def warn_about_copies(
-    source: SourceBucket,
-    target: TargetBucket,
-    options: Options,
-    report: BucketReport,
-    encrypted_count: int,
-) -> None:
-    """Reports what the copies lack because of the options or the settings of either bucket."""
+def warn_about_copies(source: SourceBucket, options: Options, report: BucketReport) -> None:
+    """Reports what the copies lack because of the options or the source."""
     for applies, text in (
         (not source.supports_tags, "The source does not support tags"),
         (options.skips_tags, "Tags were neither copied nor compared"),
@@ -53,9 +46,3 @@ async def warn_about_copies(
     ):
         if applies:
             report.warn(text)
-    if encrypted_count and not await target.has_setting("encryption", b"<SSEAlgorithm>"):
-        report.warn(
-            "Encrypted versions are stored unencrypted, because Rucket's bucket has no "
-            "default encryption",
-            encrypted_count,
-        )

@@ -40,7 +40,6 @@ class Changes:
     """Sends the changes of a pass. Small changes wait in a batch, so call `flush` at the end.
 
     Attributes:
-        encrypted_count: The copied versions that the source stores encrypted.
         damage: Needs an `offer` of each listed version, to recognize damaged versions.
         on_failure: Receives the key and ID of each version that fails or is deferred.
     """
@@ -63,7 +62,6 @@ class Changes:
         self._batch_bytes = 0
         self._batch_started_s = 0.0
         self._consecutive_failures = 0
-        self.encrypted_count = 0
         self.damage = Damage(source)
         self.checks = self._transfers.checks
         self.on_failure: Callable[[str, str], None] = lambda *_: None
@@ -229,7 +227,6 @@ class Changes:
     def _count_copy(self, copy: Copy) -> None:
         self._report.copied += 1
         self._report.copied_bytes += copy.put.size_bytes
-        self.encrypted_count += copy.is_encrypted
         for loss in copy.losses:
             self._report.warn(loss, 1)
 

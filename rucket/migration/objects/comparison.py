@@ -135,9 +135,7 @@ class BucketComparison:
                     inventory.clear_stored()
                     await self._list_stored(inventory)
                 await self._copy_all(self._older_versions(inventory, changes), changes)
-            await warn_about_copies(
-                self._source, target, job.options, report, changes.encrypted_count
-            )
+            warn_about_copies(self._source, job.options, report)
         except OperatingError as error:
             report.error = str(error)
             if "import into this bucket is" in report.error:

@@ -119,6 +119,7 @@ class LossChecks:
         self._read_count = 0
         self._header_names: set[str] = set()
         self._uses_kms: bool | None = None
+        self._encrypts: bool | None = None
 
     async def read_attributes(
         self,
@@ -181,6 +182,19 @@ class LossChecks:
             losses,
         )
         return etag + OPAQUE_ETAG_SUFFIX
+
+    async def require_encryption(self, losses: list[str]) -> None:
+        """Checks that Rucket encrypts the copy of an encrypted version."""
+        if self._encrypts is None:
+            self._encrypts = await self._target.encrypts()
+        if not self._encrypts:
+            self._require_consent(
+                "the version is encrypted, but Rucket would store it unencrypted. Give Rucket's "
+                "bucket a default encryption, or set storage.encryption.enabled",
+                "Encrypted versions are stored unencrypted, because Rucket's bucket has no "
+                "default encryption",
+                losses,
+            )
 
     async def uses_kms(self) -> bool:
         """Returns whether Rucket encrypts the copies with a KMS key."""

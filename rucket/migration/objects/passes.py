@@ -415,9 +415,7 @@ class _BucketPass:
         source, options = self._source, self._options
         for text in listing_caveats(source, options):
             self.report.warn(text)
-        await warn_about_copies(
-            source, self._target, options, self.report, self._changes.encrypted_count
-        )
+        warn_about_copies(source, options, self.report)
         if options.is_dry_run:
             for text in await bucket_losses(source, self._target):
                 self.report.warn(text)

@@ -40,6 +40,14 @@ class _Upload(msgspec.Struct):
     upload_id: str
 
 
+class _Encryption(msgspec.Struct):
+    on_by_default: bool
+
+
+class _Features(msgspec.Struct):
+    encryption: _Encryption
+
+
 class TargetBucket:
     """A bucket that receives an import. `state` is the most recent state of that import."""
 
@@ -97,6 +105,13 @@ class TargetBucket:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return False
+
+    async def encrypts(self) -> bool:
+        """Returns whether new objects are encrypted. In a dry run, the bucket may not exist yet."""
+        if await self.has_setting("encryption", b"<SSEAlgorithm>"):
+            return True
+        response = await self.connection.call("GET", "_admin/v1/account/features", {})
+        return self._decode(response, _Features).encryption.on_by_default
 
     async def set_versioning(self, status: str) -> None:
         """Sets the versioning status to ``Enabled`` or ``Suspended``."""

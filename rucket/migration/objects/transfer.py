@@ -131,6 +131,8 @@ class Transfers:
         """Describes a version's copy, with the tags and locks."""
         copy = _describe(pair, headers, trusts_etag=trusts_etag)
         etag = await self.checks.etag_to_store(copy.put.etag, headers, copy.losses)
+        if copy.is_encrypted:
+            await self.checks.require_encryption(copy.losses)
         found = await self.checks.read_attributes(pair.listed, headers, None, copy.losses)
         copy.put = replace(
             copy.put,

@@ -238,13 +238,9 @@ def authorize_version(
         if not metadata.is_delete_marker and not origin.allows(access, need, metadata):
             raise ReplicaRefusedError(origin.refusal(need, source.key))
     target = _bucket(context, delegation, access, destination)
-    # Neither the ACL nor the encryption is sent to other servers.
+    # The ACL is not sent to other servers.
     copies_acl = all(each and acl_mode(each) == "enabled" for each in (source.bucket, target.local))
-    replica = msgspec.structs.replace(
-        metadata,
-        acl=metadata.acl if copies_acl else None,
-        encryption=None if destination.target else metadata.encryption,
-    )
+    replica = msgspec.structs.replace(metadata, acl=metadata.acl if copies_acl else None)
     access = with_replica_conditions(access, replica, context.clock.wall_ms())
     for need in _destination_needs(source, copies_acl=copies_acl):
         if not target.allows(access, need):

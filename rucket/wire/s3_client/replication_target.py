@@ -79,6 +79,11 @@ _MD5_LENGTH: Final = 32
 _PORTABLE_ALGORITHMS: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"})
 _REPLICA_HEADERS: Final = {REPLICATION_STATUS: "REPLICA"}
 _BYPASS_HEADERS: Final = {**_REPLICA_HEADERS, "x-amz-bypass-governance-retention": "true"}
+_ENCRYPTION: Final = "x-amz-server-side-encryption"
+_IGNORED_ENCRYPTION: Final = (
+    "the object is encrypted, but the target ignores requests for SSE-S3. Enable server-side "
+    "encryption on the target"
+)
 _NO_OBJECT_LOCK_CODE: Final = InvalidRequest.code
 """The error code returned for a bucket without Object Lock."""
 
@@ -95,7 +100,6 @@ class RemoteTarget:
         wait_s: returns the throttling delay before a given number of bytes may be sent.
         windows: limit the concurrent uploads. Large objects have a window of their own, so that
             they do not delay small objects.
-        keeps_encryption: whether to request SSE-S3 for the replicas of encrypted objects.
     """
 
     context: ServiceContext
@@ -103,7 +107,6 @@ class RemoteTarget:
     peer: S3Peer
     wait_s: Callable[[int], float]
     windows: dict[bool, TransferWindow] = field(default_factory=dict)
-    keeps_encryption: bool = False
 
     def _window_of(self, source: SourceVersion) -> TransferWindow:
         is_large = source.metadata.size_bytes >= LARGE_SIZE_BYTES_MIN
@@ -124,8 +127,8 @@ class RemoteTarget:
                 "other servers"
             )
         headers = _headers_of(metadata, rule, self.context.clock.wall_ms())
-        if encryption is not None and self.keeps_encryption:
-            headers["x-amz-server-side-encryption"] = "AES256"
+        if encryption is not None:
+            headers[_ENCRYPTION] = "AES256"
         parts = _parts_of(metadata)
         try:
             if parts:
@@ -276,7 +279,13 @@ class RemoteTarget:
         body = self._read_span(source, ByteSpan(0, metadata.size_bytes))
         size_bytes = metadata.size_bytes
         async with self._window_of(source).transfer(size_bytes):
-            await self.peer.send(location.bucket, source.key, None, headers, size_bytes, body)
+            response = await self.peer.send(
+                location.bucket, source.key, None, headers, size_bytes, body
+            )
+        if _ENCRYPTION in headers and _ENCRYPTION not in response.headers:
+            if version_id := response.headers.get("x-amz-version-id"):
+                await self._discard(source, location, {"versionId": version_id})
+            raise ReplicaRefusedError(_IGNORED_ENCRYPTION)
 
     async def _put_parts(
         self,
@@ -313,6 +322,8 @@ class RemoteTarget:
             part_elements[index] = _part_element(part, etag)
 
         try:
+            if _ENCRYPTION in headers and _ENCRYPTION not in created.headers:
+                raise ReplicaRefusedError(_IGNORED_ENCRYPTION)  # noqa: TRY301 -- aborts the upload
             await for_each_concurrently(self.context.tasks, range(len(parts)), put, PARTS_AT_ONCE)
             parts_xml = "".join(part_elements)
             body = f"<CompleteMultipartUpload>{parts_xml}</CompleteMultipartUpload>".encode()
@@ -320,7 +331,7 @@ class RemoteTarget:
                 "POST", location.bucket, source.key, upload, _REPLICA_HEADERS, body
             )
         except BaseException:
-            self.context.tasks.spawn(self._abort(source, location, upload), "abort upload")
+            self.context.tasks.spawn(self._discard(source, location, upload), "abort upload")
             raise
 
     async def _put_part(
@@ -366,13 +377,14 @@ class RemoteTarget:
             pass
         return _base64(md5)
 
-    async def _abort(
-        self, source: SourceVersion, location: DestinationBucket, upload: dict[str, str]
+    async def _discard(
+        self, source: SourceVersion, location: DestinationBucket, query: dict[str, str]
     ) -> None:
+        """Removes an upload or a version that this transfer has just created."""
         try:
-            await self.peer.request("DELETE", location.bucket, source.key, upload)
+            await self.peer.request("DELETE", location.bucket, source.key, query)
         except (TargetUnavailableError, ReplicaRefusedError):
-            return  # a lifecycle rule on the target can abort it
+            return  # a lifecycle rule on the target can remove it
 
     async def _read_span(
         self, source: SourceVersion, span: ByteSpan, md5: hashlib._Hash | None = None

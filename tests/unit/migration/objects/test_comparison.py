@@ -143,7 +143,7 @@ async def test_adding_versions_names_what_the_copies_lose(stores, is_dry_run):
     source.put("kept")
     encrypted = source.put("a", headers={"x-amz-server-side-encryption": "AES256"})
     await _finish_without(stores, encrypted)
-    job = stores.job(is_dry_run=is_dry_run, skips_locks=True)
+    job = stores.job(is_dry_run=is_dry_run, skips_locks=True, accepts_losses=True)
     report = await BucketComparison(job, "data", "data", lambda _: None).copy([("a", None)])
 
     assert any("stored unencrypted" in each for each in report.warnings)

@@ -1,13 +1,18 @@
 """The import names everything that a copy cannot keep."""
 
 import hashlib
+from dataclasses import replace
 
 import pytest
 
 from rucket.cli.imports.output import print_reports
 from rucket.migration.objects.report import Options
 from rucket.migration.objects.target import TargetBucket
+from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.wire.app import make_app
+from tests.unit.in_process_client import Client
 from tests.unit.migration.objects.stores import error, xml
+from tests.unit.service.encryption.keys import ring
 
 _KMS = {"x-amz-server-side-encryption": "aws:kms"}
 _RETENTION = {"Mode": "GOVERNANCE", "RetainUntilDate": "2100-01-01T00:00:00Z"}
@@ -45,6 +50,7 @@ _LOSSES = {
     "annotations": ({"annotation": _ANNOTATIONS}, {}),
     "x-goog-temporary-hold": ({}, {"headers": {"x-goog-temporary-hold": "true"}}),
     "x-amz-object-lock-mode": ({}, {"headers": {"x-amz-object-lock-mode": "COMPLIANCE"}}),
+    "unencrypted": ({}, {"headers": {"x-amz-server-side-encryption": "AES256"}}),
     "SSE-KMS": ({}, {"headers": _KMS, "etag": "0" * 32}),
 }
 
@@ -102,6 +108,17 @@ async def test_a_kms_etag_gets_a_suffix_and_still_compares_as_equal(stores, size
 
     assert (report.unchanged, report.finished) == (1, True)
     assert (await stores.request("GET", "/key")).headers["etag"] == f'"{"0" * 32}-1"'
+
+
+async def test_a_server_that_encrypts_everything_needs_no_consent(stores):
+    gateway = replace(
+        stores.rucket.node.gateway, encryption=ObjectEncryption(ring(), is_enabled=True)
+    )
+    stores.rucket.nobody = Client(make_app(gateway), None)
+    stores.source.put("key", **_LOSSES["unencrypted"][1])
+
+    for options in ({"is_dry_run": True}, {"finishes": True}):
+        assert not (await stores.run(**options)).problems
 
 
 async def test_a_kms_etag_is_kept_in_a_bucket_with_kms(stores, monkeypatch):

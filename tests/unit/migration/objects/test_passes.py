@@ -288,6 +288,6 @@ async def test_a_different_versioning_status_is_reported(stores, statuses):
 async def test_a_dry_run_warns_before_encrypted_data_is_stored_unencrypted(stores):
     stores.source.put("a", headers={"x-amz-server-side-encryption": "AES256"})
     stores.source.put("b")
-    warnings = (await stores.run(is_dry_run=True)).warnings
+    warnings = (await stores.run(is_dry_run=True, accepts_losses=True)).warnings
 
     assert [count for text, count in warnings.items() if "unencrypted" in text] == [1]

@@ -19,12 +19,14 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
     TargetUnavailableError,
 )
+from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.wire.s3_client import replication_target
 from rucket.wire.s3_client.peer import S3Peer, WrongRegionError
 from rucket.wire.s3_client.replication_target import RemoteTarget
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.unit.service.actions import put
+from tests.unit.service.encryption.keys import ring
 from tests.unit.service.world import World, find_current
 
 _PLACE = DestinationBucket("far", "there")
@@ -84,12 +86,13 @@ class _Server:
             self.parts[int(query["partNumber"])] = body
         else:
             self.objects[url.path] = body
-        return PeerResponse(200, {"etag": f'"{hashlib.md5(body).hexdigest()}"'}, b"")
+        headers = {"etag": f'"{hashlib.md5(body).hexdigest()}"', "x-amz-version-id": "new"}
+        return PeerResponse(200, headers, b"")
 
 
-def _send(server, data=b"data", wait_s=lambda _: 0.0):
+def _send(server, data=b"data", wait_s=lambda _: 0.0, encryption=NO_ENCRYPTION):
     """Sends an object of the root user's; returns how long that took, in simulated time."""
-    world = World()
+    world = World(encryption=encryption)
     gateway = world.gateway
     credentials = SigningCredentials("AKID", "secret")
     peer = S3Peer(server, credentials, world.tasks, gateway.clock)
@@ -119,6 +122,17 @@ def test_an_object_says_what_it_is():
     assert request.headers["content-md5"] == "jXd/OF09/siBXSD3SWAm3A=="
     assert request.headers["x-amz-replication-status"] == "REPLICA"
     assert request.headers["x-amz-meta-kind"] == "test"
+
+
+def test_a_target_that_ignores_the_encryption_keeps_no_replica():
+    server = _Server()
+
+    with pytest.raises(ReplicaRefusedError, match="ignores requests for SSE-S3"):
+        _send(server, encryption=ObjectEncryption(ring(), is_enabled=True))
+
+    sent, removal = server.requests
+    assert sent.headers["x-amz-server-side-encryption"] == "AES256"
+    assert (removal.method, removal.target) == ("DELETE", "/there/a%20key?versionId=new")
 
 
 def test_an_object_is_sent_no_faster_than_it_may_be():

@@ -88,11 +88,11 @@ def _run(options: argparse.Namespace) -> int:
             f"the s3-tests checkout is at commit {suite.commit[:12]}, but Rucket's test lists "
             f"are based on commit {COMMIT}"
         )
-    run_options = RunOptions(options.workers, options.test_timeout_s, options.lifecycle_day_s)
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
     # Throwaway keys for the suite's encryption tests.
     settings: dict[str, dict[str, str | int | bool | list[str]]] = {
+        "server": {"aws_bucket_defaults": False},  # The suite expects S3's defaults before 2023.
         "storage.encryption": {
             "master_key": secrets.token_hex(32),
             "kms_keys": [f"{name}:{secrets.token_hex(32)}" for name in KMS_KEY_IDS],
@@ -109,6 +109,13 @@ def _run(options: argparse.Namespace) -> int:
             target = replace(target, accounts=single_account_set(target.accounts[0]))
         main_account = account_sets(target.accounts)[0]["main"]
         findings = tuple(probe(target.connection(main_account), Capability, progress).values())
+        is_external = options.endpoint is not None or options.stack is not None
+        run_options = RunOptions(
+            options.workers,
+            options.test_timeout_s,
+            options.lifecycle_day_s,
+            undoes_bucket_defaults=is_external and target.product.startswith("Rucket"),
+        )
         title = f"{len(tests)} tests against {target.name}"
         with progress.step(title, typical_duration=_estimated_duration(len(tests))) as show_status:
             results = run_tests(

@@ -68,11 +68,13 @@ class RunOptions:
         worker_count: The number of tests that run concurrently.
         test_timeout_s: The timeout of each test.
         lifecycle_day_s: See `configuration_text`.
+        undoes_bucket_defaults: Whether to enable ACLs and public access in each new test bucket.
     """
 
     worker_count: int
     test_timeout_s: int
     lifecycle_day_s: int
+    undoes_bucket_defaults: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,6 +264,7 @@ class _PassRun:
                 for account in self._target.accounts
                 if account.session_token
             },
+            "opens_buckets": self._options.undoes_bucket_defaults,
             "node_ids": [test.node_id for test in test_pass.tests],
             "bucket_prefix": self._bucket_prefix,
             "results": str(self._results),

@@ -5,6 +5,7 @@ suite's dependencies. It reads these fields from `plan.json`:
 
     conf_files     an s3tests.conf for each set of accounts (worker N uses file N)
     tokens         the session token of each temporary access key
+    opens_buckets  whether to undo Amazon's current defaults in each bucket that a test creates
     node_ids       the tests to run (an ID without parameters selects all its variants)
     bucket_prefix  the prefix of all buckets, in which each worker fills in "{random}"
     results        the file to which each result is immediately appended as a JSON line
@@ -21,10 +22,12 @@ import importlib
 import json
 import os
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from botocore.exceptions import ClientError
 from botocore.session import Session
 
 if TYPE_CHECKING:
@@ -47,10 +50,10 @@ def pytest_configure() -> None:
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0")
     conf_files = _plan()["conf_files"]
     os.environ["S3TEST_CONF"] = conf_files[int(worker.removeprefix("gw")) % len(conf_files)]
-    _adapt_clients(_plan()["tokens"])
+    _adapt_clients(_plan()["tokens"], opens_buckets=_plan()["opens_buckets"])
 
 
-def _adapt_clients(tokens: dict[str, str]) -> None:
+def _adapt_clients(tokens: dict[str, str], *, opens_buckets: bool) -> None:
     """Add session tokens to the suite's clients, because s3tests.conf has no setting for them."""
     create_client = Session.create_client
 
@@ -60,9 +63,36 @@ def _adapt_clients(tokens: dict[str, str]) -> None:
             raise RuntimeError("the test needs a separate `iam` account")
         if key in tokens:
             options["aws_session_token"] = tokens[key]
-        return create_client(session, *arguments, **options)
+        client = create_client(session, *arguments, **options)
+        if opens_buckets and client.meta.service_model.service_name == "s3":
+            open_new_buckets(client)
+        return client
 
     pytest.MonkeyPatch().setattr(Session, "create_client", create)
+
+
+def open_new_buckets(client: Any) -> None:
+    """Make a client create buckets with ACLs and without a public access block, as S3 once did."""
+
+    def before(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+        context["new_bucket"] = params.get("Bucket"), "ObjectOwnership" in params
+
+    def add_ownership(params: dict[str, Any], **_: Any) -> None:
+        if any(name.lower().startswith(("x-amz-acl", "x-amz-grant")) for name in params["headers"]):
+            params["headers"].setdefault("x-amz-object-ownership", "ObjectWriter")
+
+    def after(parsed: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+        if "Error" in parsed:
+            return
+        bucket, chooses_ownership = context["new_bucket"]
+        with suppress(ClientError):  # A test may create a bucket as a user who can do nothing else.
+            client.delete_public_access_block(Bucket=bucket)
+            if not chooses_ownership:
+                client.delete_bucket_ownership_controls(Bucket=bucket)
+
+    client.meta.events.register("provide-client-params.s3.CreateBucket", before)
+    client.meta.events.register_last("before-call.s3.CreateBucket", add_ownership)
+    client.meta.events.register("after-call.s3.CreateBucket", after)
 
 
 @pytest.hookimpl(trylast=True)

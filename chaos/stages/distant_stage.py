@@ -121,7 +121,9 @@ def _shared_sections(
     mode: RegionMode, members: Sequence[_Node], stack: ExitStack
 ) -> dict[str, dict[str, SettingValue]]:
     """Return the settings that a region's nodes share, and start its database if it has one."""
-    sections: dict[str, dict[str, SettingValue]] = {"server": {"workers": 1}}
+    # The checker's model creates each bucket in one request, with ACLs and without a block.
+    server: dict[str, SettingValue] = {"workers": 1, "aws_bucket_defaults": False}
+    sections = {"server": server}
     if mode is not RegionMode.SERVER:
         peers = [f"{node.name}={_HOST}:{node.cluster_port}" for node in members]
         sections["cluster"] = {"peers": peers, "secret": secrets.token_hex(_SECRET_BYTES)}

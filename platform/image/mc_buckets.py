@@ -63,10 +63,26 @@ def set_anonymous(target: Remote, level: str) -> None:
         policy = {"Version": "2012-10-17", "Statement": []}
     statements, arn = _as_list(policy["Statement"]), f"arn:aws:s3:::{bucket}"
     policy["Statement"] = _with_level(statements, arn, prefix.removesuffix("*"), _LEVELS[level])
-    if policy["Statement"]:
-        client.send("PUT", bucket, {"policy": ""}, body=json.dumps(policy).encode())
-    else:
+    if not policy["Statement"]:
         client.send("DELETE", bucket, {"policy": ""})
+        return
+    document = json.dumps(policy).encode()
+    try:
+        client.send("PUT", bucket, {"policy": ""}, body=document)
+    except McError as error:
+        if not _LEVELS[level] or "BlockPublicPolicy" not in str(error):
+            raise
+        _allow_public_policy(target)
+        client.send("PUT", bucket, {"policy": ""}, body=document)
+
+
+def _allow_public_policy(target: Remote) -> None:
+    """Turns off the two options of the public access block that concern policies."""
+    client, bucket, _ = target
+    block = client.send("GET", bucket, {"publicAccessBlock": ""})
+    for option in (b"<BlockPublicPolicy>", b"<RestrictPublicBuckets>"):
+        block = block.replace(option + b"true", option + b"false")
+    client.send("PUT", bucket, {"publicAccessBlock": ""}, body=block)
 
 
 def _with_level(old: list[Statement], arn: str, prefix: str, actions: list[str]) -> list[Statement]:

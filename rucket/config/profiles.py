@@ -9,6 +9,7 @@ MINIO_PROFILE: Final[dict[str, dict[str, object]]] = {
     "notifications": {"record_requesters": True},
     "server": {
         "any_region": True,
+        "aws_bucket_defaults": False,
         "cors_origins": ("*",),
         "expire_uploads": True,
         "filter_bucket_list": True,

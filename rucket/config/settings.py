@@ -245,10 +245,11 @@ class ServerSettings(Section):
             smaller chunks, and archives and documents larger than 128 KiB get 503 SlowDown. Their
             parsed contents count too, and each user gets a fair share. The default is
             lower if a worker has less than 1 GiB of the container's memory.
-        aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
-            (``BucketOwnerEnforced``), public access blocked and SSE-C blocked. Otherwise, new
-            buckets accept ACLs and SSE-C and have no public access block. In both cases, a new
-            bucket is private until a policy or an ACL grants access.
+        aws_bucket_defaults: the Amazon S3 defaults that new buckets get. By default, ACLs are
+            disabled (``BucketOwnerEnforced``) and public access is blocked. ``true`` also blocks
+            SSE-C. With ``false``, new buckets accept ACLs and have no public access block, so
+            another account that may upload can also publish its uploads. Existing buckets do not
+            change.
         ignore_acls: create buckets that accept and ignore ACLs, as MinIO does. The owner of such a
             bucket owns all its objects. Existing buckets do not change.
         strip_leading_slashes: create buckets in which the key ``/a`` addresses the object ``a``, as
@@ -298,7 +299,7 @@ class ServerSettings(Section):
     requests_in_flight_max: int = Field(default=512, ge=1, le=100_000)
     max_body_size_bytes: int = Field(default=5 * 1024**3, ge=1024, le=5 * 1024**3)
     body_memory_bytes_max: int = Field(default=BODY_MEMORY_BYTES_MAX, ge=16 * 1024**2, le=1024**4)
-    aws_bucket_defaults: bool = DEFAULT_API_BEHAVIOR.aws_bucket_defaults
+    aws_bucket_defaults: bool | None = None
     ignore_acls: bool = DEFAULT_API_BEHAVIOR.ignore_acls
     strip_leading_slashes: bool = DEFAULT_API_BEHAVIOR.strip_leading_slashes
     expire_uploads: bool = DEFAULT_API_BEHAVIOR.expire_uploads

@@ -16,6 +16,7 @@ from rucket.migration.policies import are_equal, encode, translate_bucket_policy
 from rucket.migration.report import NotImportedError, Status, conflict
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.names import check_bucket_name
+from rucket.policy.bucket_policy import read_policy
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
@@ -229,13 +230,33 @@ class BucketImport:
             )
         found = self._destination.find(f"/{item.name}", policy="")
         if found is None:
-            self._put(item.name, "policy", encode(policy))
+            self._check_guard(item.name, "policy")
+            if read_policy(encode(policy)).is_public:
+                self._allow_public_policy(item)
+            self._destination.write("PUT", f"/{item.name}", encode(policy), None, policy="")
         elif are_equal(json.loads(found), policy):
             item.status = Status.UNCHANGED
         else:
             raise conflict("different statements")
 
+    def _allow_public_policy(self, item: Item) -> None:
+        """Lifts the part of the public access block that would refuse a public policy."""
+        found = self._destination.find(f"/{item.name}", publicAccessBlock="")
+        if found is None or (block := parse_xml(found)).findtext("BlockPublicPolicy") != "true":
+            return
+        for option in (*block.iter("BlockPublicPolicy"), *block.iter("RestrictPublicBuckets")):
+            option.text = "false"
+        self._put(item.name, "publicAccessBlock", serialize(block))
+        item.notes.append(
+            "The policy is public, so the import turns off BlockPublicPolicy and "
+            "RestrictPublicBuckets in the bucket's public access block."
+        )
+
     def _put(self, bucket: str, setting: str, document: bytes) -> None:
+        self._check_guard(bucket, setting)
+        self._destination.write("PUT", f"/{bucket}", document, None, **{setting: ""})
+
+    def _check_guard(self, bucket: str, setting: str) -> None:
         is_guarded = setting in _GUARDED_SETTINGS and not self._changes_used_buckets
         if is_guarded and self._has_objects(bucket):
             raise NotImportedError(
@@ -244,7 +265,6 @@ class BucketImport:
                 "delete them or lock them. If that is intended, run the import with "
                 "--change-used-buckets.",
             )
-        self._destination.write("PUT", f"/{bucket}", document, None, **{setting: ""})
 
     def _has_objects(self, bucket: str) -> bool:
         listing = self._destination.find(f"/{bucket}", **{"versions": "", "max-keys": "1"})

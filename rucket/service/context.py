@@ -78,10 +78,11 @@ class ApiBehavior:
     """The settings of the `server` section that choose between the behaviors of S3 and MinIO.
 
     `rucket.config.settings.ServerSettings` documents them, and takes its defaults from this class.
+    The exception is `aws_bucket_defaults`, which is None in a server's default settings.
     """
 
     any_region: bool = False
-    aws_bucket_defaults: bool = False
+    aws_bucket_defaults: bool | None = False
     ignore_acls: bool = False
     strip_leading_slashes: bool = False
     expire_uploads: bool = False
@@ -91,6 +92,16 @@ class ApiBehavior:
     require_lock_checksums: bool = True
     idempotent_aborts: bool = False
     minio_tagging_status: bool = False
+
+    @property
+    def protects_new_buckets(self) -> bool:
+        """Whether new buckets disable ACLs and block public access."""
+        return self.aws_bucket_defaults is not False
+
+    @property
+    def blocks_customer_keys(self) -> bool:
+        """Whether new buckets block SSE-C."""
+        return self.aws_bucket_defaults is True
 
     @property
     def new_bucket_compatibility(self) -> BucketCompatibility:

@@ -3,6 +3,7 @@
 import pytest
 
 from rucket.console.pages.buckets.effects import confirmation_for
+from rucket.console.revisions import revision_of
 from tests.console.html_forms import Form, confirmed
 from tests.console.people import allow, policy
 
@@ -79,3 +80,19 @@ def test_the_public_access_block_shows_its_real_state(console, s3, bucket):
     assert "Ignore public ACLs" in question["text"]
     block = s3.get_public_access_block(Bucket=bucket)["PublicAccessBlockConfiguration"]
     assert [name for name, is_on in block.items() if is_on] == ["IgnorePublicAcls"]
+
+
+def test_a_confirmed_public_policy_lifts_only_the_block_that_it_needs(console, s3, bucket):
+    acls = {"BlockPublicAcls": True, "IgnorePublicAcls": True}
+    policies = {"BlockPublicPolicy": True, "RestrictPublicBuckets": True}
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=acls | policies)
+    text = policy(allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*", Principal="*"))
+    fields = {"policy": text, "revision": revision_of("")}
+
+    question = console.post(f"/buckets/{bucket}/settings/policy", data=fields)
+    assert "Block new public policies" in question.text
+    confirmed(console, question)
+
+    assert s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"]
+    block = s3.get_public_access_block(Bucket=bucket)["PublicAccessBlockConfiguration"]
+    assert block == acls | dict.fromkeys(policies, False)

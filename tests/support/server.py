@@ -392,6 +392,8 @@ def _default_config(directory: Path) -> dict[str, Toml]:
             "bind": f"{LOOPBACK}:{s3_port}",
             "workers": 2,
             "region": "us-east-1",
+            # Many tests use ACLs and public policies. `test_new_bucket_defaults` removes this.
+            "aws_bucket_defaults": False,
             # Most test clients never retry, so they fail if an idle connection closes as they send.
             "header_timeout_s": 3600.0,
         },

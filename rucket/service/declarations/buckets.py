@@ -135,10 +135,10 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     bucket without its lock or policy.
     """
     await require_support(context, declared.documents)
-    uses_aws_defaults = context.settings.api.aws_bucket_defaults
+    uses_aws_defaults = context.settings.api.protects_new_buckets
     ownership = "ObjectWriter" if uses_aws_defaults and declared.has_grants else ""
     defaults = configurations_of_new_bucket(
-        root.canonical_id, NO_ACL, ownership, is_locked=False, uses_aws_defaults=uses_aws_defaults
+        root.canonical_id, NO_ACL, ownership, is_locked=False, api=context.settings.api
     )
     if uses_aws_defaults:
         defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_default_block(declared))

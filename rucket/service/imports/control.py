@@ -10,6 +10,7 @@ from rucket.model.errors import InvalidArgument, InvalidBucketState, OperatingEr
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import import_of, is_importing
 from rucket.service.admin.bucket_administration import ignore_acls, set_compatibility
+from rucket.service.authorization.acl_modes import acl_mode
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, is_home_region
@@ -62,7 +63,8 @@ async def control_import(
 
 async def _set_modes(context: ServiceContext, bucket: BucketInfo, modes: BucketModes) -> None:
     """Changes only an empty bucket, so the permission to import cannot affect existing objects."""
-    is_configured = OWNERSHIP in bucket.configurations or ACL in bucket.configurations
+    is_default = context.settings.api.protects_new_buckets and acl_mode(bucket) == "disabled"
+    is_configured = not is_default and not bucket.configurations.keys().isdisjoint((OWNERSHIP, ACL))
     if (is_configured and not modes.is_new) or (
         await stored_versions(context, bucket, "")
     ).versions:

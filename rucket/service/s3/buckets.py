@@ -186,7 +186,7 @@ async def create_bucket(
         acl,
         object_ownership,
         is_locked=is_locked,
-        uses_aws_defaults=context.settings.api.aws_bucket_defaults,
+        api=context.settings.api,
     )
     if context.settings.api.ignore_acls:
         configurations = with_acls_ignored(configurations, context.index.read(cluster_version))

@@ -51,7 +51,7 @@ from rucket.state.cluster_version import cluster_version
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ApiBehavior, ServiceContext
 
 BUCKET_OWNER_FULL_CONTROL = "bucket-owner-full-control"
 REPLICA_OF_UNKNOWN_ORIGIN = ReplicationStatus(REPLICA)
@@ -208,22 +208,23 @@ def check_public_acl(bucket: BucketInfo, acl: AccessControlList) -> None:
 
 
 def configurations_of_new_bucket(
-    owner_id: str, acl: RequestedAcl, ownership: str, *, is_locked: bool, uses_aws_defaults: bool
+    owner_id: str, acl: RequestedAcl, ownership: str, *, is_locked: bool, api: ApiBehavior
 ) -> dict[str, bytes]:
     """Returns the initial configuration documents of a bucket, by name.
 
     Args:
         ownership: The requested Object Ownership setting, if any.
         is_locked: Whether to enable Object Lock.
-        uses_aws_defaults: Whether to apply the AWS defaults for new buckets.
+        api: The settings that choose the defaults.
 
     Raises:
         InvalidBucketAclWithObjectOwnership: The request both disables ACLs and specifies an ACL.
     """
     found = {}
-    if uses_aws_defaults:
+    if api.protects_new_buckets:
         ownership = ownership or OWNER_ENFORCED
         found[PUBLIC_ACCESS_BLOCK] = encode_configuration(_BLOCK_ALL_PUBLIC_ACCESS)
+    if api.blocks_customer_keys:
         found["encryption"] = CUSTOMER_KEYS_BLOCKED
     if acl:
         if ownership == OWNER_ENFORCED and acl.canned not in ("private", BUCKET_OWNER_FULL_CONTROL):

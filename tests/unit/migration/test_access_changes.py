@@ -87,3 +87,18 @@ def test_the_report_names_the_actions_that_a_user_now_needs(server, group_resour
     notes = server.run_import(files)["user ann"].notes
     assert re.findall(r"s3:(\w+)", " ".join(notes)) == missing
     assert server.may("ann", "GET", "/") == ("ListAllMyBuckets" not in missing)
+
+
+def test_a_public_policy_lifts_only_the_block_that_it_needs(server):
+    options = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+    body = "".join(f"<{name}>true</{name}>" for name in options)
+    block = f"<PublicAccessBlockConfiguration>{body}</PublicAccessBlockConfiguration>".encode()
+    request = server.setting.root.request
+    assert server.runner.run(request("PUT", "/data?publicAccessBlock", block)).status == 200
+    public = statement("Allow", "PutObject", "data/*", Principal={"AWS": ["*"]})
+
+    server.run_import({"data/policy.json": policy(public)})
+
+    assert server.may(None, "PUT", "/data/a")
+    found = server.runner.run(request("GET", "/data?publicAccessBlock")).body.decode()
+    assert tuple(re.findall(r"<(\w+)>true", found)) == options[:2]

@@ -8,6 +8,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
+from rucket_platform.provider.contents.bucket_access import implied_changes
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
@@ -47,7 +48,8 @@ class BucketKind(ResourceKind):
         with self._buckets() as buckets:
             if not buckets.exists(inputs["bucket"]):
                 _create(buckets, inputs["bucket"])
-            configure(buckets, self._admin(), inputs["bucket"], _declared(inputs))
+            changes = _declared(inputs) | implied_changes(buckets, inputs["bucket"], {}, inputs)
+            configure(buckets, self._admin(), inputs["bucket"], changes)
         return inputs["bucket"], dict(inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
@@ -68,6 +70,7 @@ class BucketKind(ResourceKind):
         """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""
         changes = {key: inputs.get(key) for key in changed(BUCKET_SETTINGS, state, inputs)}
         with self._buckets() as buckets:
+            changes |= implied_changes(buckets, resource_id, state, inputs)
             configure(buckets, self._admin(), resource_id, changes)
         return dict(inputs)
 

@@ -121,6 +121,19 @@ class Trial(ABC):
         lock = {"x-amz-bucket-object-lock-enabled": "true"} if self.permit is Permit.LOCKS else {}
         call = self.bucket.call(Kind.CREATE_BUCKET, "CreateBucket", self.first, "")
         await self.transcript.require(call, s3("PUT", f"/{self.bucket.name}", body, lock))
+        if self.permit is Permit.PUBLIC:
+            await self._allow_public_access()
+
+    async def _allow_public_access(self) -> None:
+        """Undo the defaults of Amazon S3, if the store gives them to new buckets."""
+        block = f"/{self.bucket.name}?publicAccessBlock="
+        response = await self.sites.send(self.first, s3("GET", block), self.sites.root)
+        if response is None or b"<BlockPublicPolicy>true" not in response.body:
+            return
+        await self.transcript.administer(self.first, "DeletePublicAccessBlock", s3("DELETE", block))
+        if self.acl:
+            request = s3("DELETE", f"/{self.bucket.name}?ownershipControls=")
+            await self.transcript.administer(self.first, "DeleteBucketOwnershipControls", request)
 
     async def put_large(self, region: str, key: str = _KEY) -> Call:
         """Write an object that stays in transit for a moment, even between nearby sites."""

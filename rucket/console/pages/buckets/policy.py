@@ -5,17 +5,28 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.api import ApiError
+from rucket.console.confirmation import Confirmation, require_confirmation
 from rucket.console.page import FormError
+from rucket.console.pages.buckets.effects import (
+    PUBLIC_ACCESS_OPTIONS,
+    confirmation_for,
+    enabled_blocks,
+)
 from rucket.console.pages.buckets.frame import if_allowed, redirect_after_save, render_setting
-from rucket.console.pages.buckets.stored import POLICY
+from rucket.console.pages.buckets.public_access import block_document
+from rucket.console.pages.buckets.stored import POLICY, PUBLIC_ACCESS
 from rucket.console.policy_text import compact, for_editing, submitted_policy
+from rucket.model.errors import MalformedPolicy
+from rucket.policy.bucket_policy import check_policy
 
 if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
+    from rucket.console.pages.buckets.stored import StoredConfiguration
 
 _SIZE_BYTES_MAX: Final = 20 * 1024
+_POLICY_BLOCKS: Final = frozenset({"BlockPublicPolicy", "RestrictPublicBuckets"})
 
 
 async def show_policy(page: Page) -> Response:
@@ -39,8 +50,42 @@ async def save_policy(page: Page) -> Response:
     form = await page.form()
     text = _compact_if_too_large(submitted_policy(form.get("policy", "")))
     stored = await POLICY.load_unchanged(page, form.get("revision", ""))
-    await stored.replace(page, text)
+    block = await if_allowed(PUBLIC_ACCESS.load(page)) if _is_public(page, text) else None
+    if block is not None and "BlockPublicPolicy" in enabled_blocks(block.xml):
+        await _publish(page, stored, text, block)
+    else:
+        await stored.replace(page, text)
     return redirect_after_save(page, "policy", "Saved the policy.")
+
+
+def _is_public(page: Page, text: str) -> bool:
+    try:
+        return check_policy(text.encode(), page.params["bucket"]).is_public
+    except MalformedPolicy:
+        return False  # The S3 API applies the same check, and explains the mistake.
+
+
+async def _publish(
+    page: Page, stored: StoredConfiguration, text: str, block: StoredConfiguration
+) -> None:
+    """Stores a public policy, and lifts the options of the public access block that prevent it."""
+    enabled = enabled_blocks(block.xml)
+    lifted = [name for name in enabled if name in _POLICY_BLOCKS]
+    # While the block is on, the stored policy grants nothing, so every grant is a new effect.
+    asked = confirmation_for(page.params["bucket"], POLICY.name, "", text)
+    effects = [] if asked is None else [asked.text]
+    effects += [f'"{PUBLIC_ACCESS_OPTIONS[name][0]}" is turned off.' for name in lifted]
+    require_confirmation(
+        page, Confirmation("Allow public access?", "\n\n".join(effects), "Allow public access")
+    )
+    # The restriction is lifted last, so that a refused policy never publishes the stored one.
+    await block.store(page, block_document(set(enabled) - {"BlockPublicPolicy"}))
+    try:
+        await stored.store(page, text)
+    except ApiError:
+        await block.store(page, block.text)
+        raise
+    await block.store(page, block_document(set(enabled) - _POLICY_BLOCKS))
 
 
 async def remove_policy(page: Page) -> Response:

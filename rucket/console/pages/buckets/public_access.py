@@ -10,6 +10,8 @@ from rucket.console.pages.buckets.stored import PUBLIC_ACCESS
 from rucket.console.pages.buckets.xml_text import leaf, node, serialize
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from starlette.responses import Response
 
     from rucket.console.page import Page
@@ -32,6 +34,11 @@ async def save_block(page: Page) -> Response:
     """Stores all four options."""
     form = await page.form()
     stored = await PUBLIC_ACCESS.load_unchanged(page, form.get("revision", ""))
-    options = (leaf(name, "true" if form.get(name) else "false") for name in PUBLIC_ACCESS_OPTIONS)
-    await stored.replace(page, serialize(node(PUBLIC_ACCESS.root, *options)))
+    await stored.replace(page, block_document([it for it in PUBLIC_ACCESS_OPTIONS if form.get(it)]))
     return redirect_after_save(page, "public-access", "Saved the public access block.")
+
+
+def block_document(enabled: Collection[str]) -> str:
+    """Returns a public access block that turns on only the given options."""
+    options = (leaf(name, str(name in enabled).lower()) for name in PUBLIC_ACCESS_OPTIONS)
+    return serialize(node(PUBLIC_ACCESS.root, *options))

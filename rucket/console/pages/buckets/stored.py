@@ -86,6 +86,10 @@ class StoredConfiguration:
     async def replace(self, page: Page, text: str) -> None:
         """Stores a new document, which the server validates."""
         self._confirm(page, text)
+        await self.store(page, text)
+
+    async def store(self, page: Page, text: str) -> None:
+        """Like `replace`, for a change that the user has already confirmed."""
         bucket, query = page.params["bucket"], {self.subresource.name: ""}
         try:
             await page.api.s3("PUT", bucket, query=query, headers=self.headers, body=text.encode())

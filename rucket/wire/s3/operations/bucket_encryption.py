@@ -85,11 +85,11 @@ def _retained_blocked_types(context: ServiceContext, bucket: BucketInfo) -> tupl
     """Returns the encryption types that remain blocked if a request does not specify which types to
     block.
 
-    If the server uses the AWS bucket defaults, changing the default encryption must not unblock
+    If the server blocks SSE-C in new buckets, changing the default encryption must not unblock
     SSE-C by accident.
     """
     document = bucket.configurations.get(BUCKET_CONFIGURATION)
-    if document is None or not context.settings.api.aws_bucket_defaults:
+    if document is None or not context.settings.api.blocks_customer_keys:
         return ()
     blocked = read_server_side_encryption_configuration(document).blocked
     return ("SSE-C",) if "SSE-C" in blocked else ()

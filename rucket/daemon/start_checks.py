@@ -29,6 +29,7 @@ from rucket.daemon.wiring.replicated_log import shared_sealing_key
 from rucket.datadir.access import check_mounts, is_in_use, refuse_minio_data
 from rucket.datadir.cluster_membership import check_standalone
 from rucket.datadir.data_directory import LOCK_NAME
+from rucket.datadir.empty_mount_points import refuse_empty_mount_points
 from rucket.datadir.machine_disks import refuse_machine_disk
 from rucket.datadir.ownership import check_ownership
 from rucket.datadir.remembered_mounts import refuse_forgotten_mounts
@@ -40,6 +41,7 @@ from rucket.model.feature_versions import GUARANTEES_VERSION
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
+    from rucket.config.storage import StorageSettings
 
 
 def check_machine(settings: Settings) -> Settings:
@@ -85,9 +87,7 @@ def check_data(settings: Settings) -> None:
     )
     check_node_devices(settings.storage, member_of(settings))
     if not settings.is_one_machine:  # A machine's supervisor follows its disks.
-        identity = settings.storage.directory.check()
-        node_id = "" if identity is None else identity.node_id
-        refuse_forgotten_mounts([settings.storage.data_dir], node_id)
+        _check_disks_are_mounted(settings.storage)
     check_metadata_mode(settings)
     if not settings.cluster.is_enabled:
         check_standalone(settings.storage.directory, OsDisk())
@@ -97,6 +97,15 @@ def check_data(settings: Settings) -> None:
     if settings.auth.sealing_key is None:
         settings.storage.directory.check_sealing_key(shared_sealing_key(settings.cluster))
     _check_active_secrets(settings)
+
+
+def _check_disks_are_mounted(storage: StorageSettings) -> None:
+    identity = storage.directory.check()
+    refuse_forgotten_mounts([storage.data_dir], "" if identity is None else identity.node_id)
+    # A first start creates the data directory and its lock, and then repeats the checks.
+    is_new = identity is None and not os.path.lexists(storage.data_dir / LOCK_NAME)
+    if is_new and not storage.assume_separate_disks:
+        refuse_empty_mount_points([storage.data_dir, *(each.path for each in storage.devices)])
 
 
 def _check_active_secrets(settings: Settings) -> None:

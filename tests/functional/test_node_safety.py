@@ -29,8 +29,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(tmp_path_factory.mktemp("safety"), names=NAMES, timers=timers)
     for name, server in made.servers.items():
         disks = [made.directory / f"{name}-{disk}" for disk in "ab"]
-        for disk in disks:
-            disk.mkdir()
         devices = [{"path": str(disk)} for disk in disks]
         server.config["storage"] = {**server.config["storage"], "devices": devices}
     with ExitStack() as stack:

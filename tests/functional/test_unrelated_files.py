@@ -72,7 +72,8 @@ def _erase(*directories: Path) -> None:
 def test_a_server_and_its_devices_and_backups(tmp_path: Path) -> None:
     litter, backup = Litter(), tmp_path / "backup"
     devices = [{"path": str(tmp_path / name)} for name in ("one", "two")]
-    config = {"server": {"workers": 1}, "storage": {"devices": devices}}
+    storage = {"devices": devices, "assume_separate_disks": True}
+    config = {"server": {"workers": 1}, "storage": storage}
     server = RucketProcess(tmp_path / "server", config, command=unprivileged_rucket())
     directories = tmp_path / "one", tmp_path / "two", server.data_dir
     for directory in (*directories, backup, tmp_path / "restored"):

@@ -82,4 +82,5 @@ GUARANTEES_VERSION: Final = 9  # What one region acknowledges holds in all regio
 KEPT_RETRIES_VERSION: Final = 9  # A failed attempt does not postpone a requested event retry.
 TENANT_LIMITS_VERSION: Final = 9  # Rate limits and the quotas of accounts are enforced.
 
+BOUND_GRANTS_VERSION: Final = 10  # Every grant is bound to an ID, and IDs count for no size limit.
 ENCRYPTED_COPIES_VERSION: Final = 10  # A part copy can encrypt an unencrypted upload.

@@ -35,12 +35,14 @@ from rucket.policy.policy_conditions import (
     TEXT_OPERATORS,
     Condition,
     ConditionContext,
+    ContextWithValues,
     UnknownOperatorError,
     UnknownValueError,
     lookup,
     parse_condition,
 )
-from rucket.policy.requester import principal_name, with_generation
+from rucket.policy.principal_tags import matched_name
+from rucket.policy.requester import principal_name
 from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
@@ -113,32 +115,33 @@ class Principals(NamedTuple):
         """Returns whether a requester with these names is among the principals."""
         return self.is_wildcard or not self.names.isdisjoint(names)
 
-    def reach(self, requester: Requester, generation: str = "") -> PrincipalMatch:
-        """Returns how specifically these principals match a requester.
-
-        Args:
-            generation: The generation that the requester's ARNs must have.
-        """
+    def reach(self, requester: Requester) -> PrincipalMatch:
+        """Returns how specifically these principals match a requester by name."""
         if self.is_wildcard:
             return PrincipalMatch.DIRECT
-        if requester.identity is not None:
-            caller_arn, arn = requester.arns_with_id
-            if caller_arn in self.names:
-                return PrincipalMatch.DIRECT
-            if arn in self.names:
-                return PrincipalMatch.ROLE
-        if generation:
-            if with_generation(requester.caller_arn, generation) in self.names:
-                return PrincipalMatch.DIRECT
-            if with_generation(requester.arn, generation) in self.names:
-                return PrincipalMatch.ROLE
-            account = requester.principal_names - {requester.arn, requester.caller_arn}
-            return PrincipalMatch.NONE if self.names.isdisjoint(account) else PrincipalMatch.ACCOUNT
         if self.names.isdisjoint(requester.principal_names):
-            return PrincipalMatch.NONE
+            # A client may have copied a bound ARN into a Deny.
+            return self.reach_by_id(requester) if requester.identity else PrincipalMatch.NONE
         if requester.identity is None or requester.caller_arn in self.names:
             return PrincipalMatch.DIRECT
         return PrincipalMatch.ROLE if requester.arn in self.names else PrincipalMatch.ACCOUNT
+
+    def reach_by_id(self, requester: Requester) -> PrincipalMatch:
+        """Like `reach`, for the principals of a stored Allow statement."""
+        if self.is_wildcard:
+            return PrincipalMatch.DIRECT
+        callers, arns = requester.bound_arns
+        if requester.identity is None:
+            is_named = self.include(requester.principal_names) or (
+                bool(requester.account_id) and self.include(arns)
+            )
+            return PrincipalMatch.DIRECT if is_named else PrincipalMatch.NONE
+        if self.include(callers):
+            return PrincipalMatch.DIRECT
+        if self.include(arns):
+            return PrincipalMatch.ROLE
+        is_named = self.include(requester.account_names)
+        return PrincipalMatch.ACCOUNT if is_named else PrincipalMatch.NONE
 
     def exempt(self, requester: Requester) -> bool:
         """Returns whether listing these principals in NotPrincipal exempts a requester from a Deny.
@@ -250,7 +253,8 @@ class BucketPolicy:
         action: str,
         resource: str,
         context: ConditionContext,
-        generation: str = "",
+        *,
+        is_bound: bool = False,
     ) -> tuple[Statement | None, PrincipalMatch]:
         """Returns the deciding statement, and how specifically it matches the requester.
 
@@ -261,8 +265,12 @@ class BucketPolicy:
 
         Args:
             resource: ``bucket`` or ``bucket/key``.
-            generation: The requester's `Identity.generation`, if the policy is in its stored form.
+            is_bound: Whether the policy is in its stored form (`rucket.policy.principal_tags`).
         """
+        if (former := requester.under_lost_name) is not None and (
+            denial := self._denial_of_lost_name(former, action, resource, context)
+        ):
+            return denial, PrincipalMatch.NONE
         find = lookup(context)
         allowing, best = None, PrincipalMatch.NONE
         for statement in self.statements_for(action):
@@ -272,8 +280,8 @@ class BucketPolicy:
                     if statement.principals.exempt(requester)
                     else PrincipalMatch.DIRECT
                 )
-            elif generation and statement.effect is Effect.ALLOW:
-                reach = statement.principals.reach(requester, generation)
+            elif is_bound and statement.effect is Effect.ALLOW:
+                reach = statement.principals.reach_by_id(requester)
             else:
                 reach = statement.principals.reach(requester)
             if reach > best and statement.covers(resource, context, find):
@@ -281,6 +289,22 @@ class BucketPolicy:
                     return statement, PrincipalMatch.NONE
                 allowing, best = statement, reach
         return allowing, best
+
+    def _denial_of_lost_name(
+        self, former: Requester, action: str, resource: str, context: ConditionContext
+    ) -> Statement | None:
+        """A user keeps the grants to a name that it has lost, so it must keep the denials too."""
+        values = {"aws:PrincipalArn": former.arn, "aws:username": former.name}
+        context = ContextWithValues(context, values)
+        for statement in self.statements_for(action):
+            if (
+                statement.effect is Effect.DENY
+                and not statement.excludes_principals
+                and statement.principals.reach(former)
+                and statement.covers(resource, context, lookup(context))
+            ):
+                return statement
+        return None
 
     def statements_for(self, action: str) -> tuple[Statement, ...]:
         """Returns the statements that apply to an action, with Deny statements first."""
@@ -303,8 +327,6 @@ def read_policy(document: bytes) -> BucketPolicy:
     Raises:
         MalformedPolicy: The document is invalid. The message gives the reason.
     """
-    if len(document) > POLICY_SIZE_BYTES_MAX:
-        raise MalformedPolicy("Policies must be smaller than 20 KB.")
     items, has_variables = read_statements(document)
     return BucketPolicy(
         parse_statements(items, _statement, has_variables=has_variables),
@@ -390,6 +412,8 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
     Raises:
         MalformedPolicy: The document is invalid or refers to other buckets.
     """
+    if len(document) > POLICY_SIZE_BYTES_MAX:  # The stored form may be larger.
+        raise MalformedPolicy("Policies must be smaller than 20 KB.")
     policy = read_policy(document)
     check_unicode(document)
     advice = f"Use {BUCKET_ARN_PREFIX}{bucket} or {BUCKET_ARN_PREFIX}{bucket}/*"
@@ -541,7 +565,7 @@ def principals_of(value: Any) -> Principals:
                     "account ID or an ARN without wildcards.",
                     name,
                 )
-            names.add(name if kind == "AWS" else principal_name(kind, name))
+            names.add(matched_name(name) if kind == "AWS" else principal_name(kind, name))
     return Principals("*" in names, frozenset(names - {"*"}))
 
 

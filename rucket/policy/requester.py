@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rucket.policy.principal_tags import NOBODY, with_tag
+
 if TYPE_CHECKING:
     from rucket.model.buckets.delegation import Revocable
 
@@ -32,7 +34,9 @@ class Identity:
         policies: The identity-based policies, including those of a user's groups.
         boundary: The permissions boundary, which limits what `policies` can allow.
         policy_ids, group_ids: The sources of `policies`. Set only for a temporary role.
-        generation: Distinguishes holders of the same name (`rucket.state.iam.generations`).
+        legacy_digest: The tag with which a grant that has no ID applies, or None if no such grant
+            applies (`rucket.state.iam.legacy_grants`).
+        lost_name: The name that a user has lost to a namesake from another region.
         statements: The evaluator's cache of the statements in `policies`.
     """
 
@@ -44,7 +48,8 @@ class Identity:
     policy_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
     statements: dict[str, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
-    generation: str = ""
+    legacy_digest: str | None = ""
+    lost_name: str = ""
 
 
 class SessionKind(enum.Enum):
@@ -234,10 +239,24 @@ class Requester:
         return self.account_id or self.canonical_id
 
     @cached_property
-    def arns_with_id(self) -> tuple[str, str]:
-        """`caller_arn` and `arn` as a stored Allow statement binds them to an IAM user or role."""
-        holder_id = "" if self.identity is None else self.identity.user_id
-        return with_generation(self.caller_arn, holder_id), with_generation(self.arn, holder_id)
+    def under_lost_name(self) -> Requester | None:
+        """The same user with `Identity.lost_name`, or None if the user has lost no name."""
+        if self.identity is None or not self.identity.lost_name:
+            return None
+        identity = replace(self.identity, lost_name="")
+        return replace(self, name=self.identity.lost_name, identity=identity)
+
+    @cached_property
+    def bound_arns(self) -> tuple[frozenset[str], frozenset[str]]:
+        """The forms of `caller_arn` and of `arn` by which a stored Allow names the requester."""
+        identity = self.identity
+        # The account ID identifies a root user, who is never the holder of an IAM name.
+        tags = ("", NOBODY) if identity is None else (identity.user_id, identity.legacy_digest)
+        callers = {with_tag(self.caller_arn, tag) for tag in tags if tag is not None}
+        if identity is not None and self.under_lost_name is not None:
+            callers.add(with_tag(self.under_lost_name.arn, identity.user_id))
+        arns = {with_tag(self.arn, tag) for tag in tags if tag is not None}
+        return frozenset(callers), frozenset(arns)
 
     @cached_property
     def principal_names(self) -> frozenset[str]:
@@ -246,14 +265,14 @@ class Requester:
             return frozenset()
         if self.service:
             return frozenset({principal_name("Service", self.service)})
+        return self.account_names | {self.arn, self.caller_arn}
+
+    @cached_property
+    def account_names(self) -> frozenset[str]:
+        """All names by which a policy may refer to the requester's account."""
         root = f"arn:aws:iam::{self.account_id}:root"
         canonical = principal_name("CanonicalUser", self.canonical_id)
-        return frozenset({canonical, self.account_id, root, self.arn, self.caller_arn})
-
-
-def with_generation(arn: str, generation: str) -> str:
-    """Returns the name by which a stored Allow statement refers to one holder of an ARN."""
-    return f"{arn}#{generation}" if generation else arn
+        return frozenset({canonical, self.account_id, root})
 
 
 def principal_name(kind: str, name: str) -> str:

@@ -22,6 +22,7 @@ from rucket.state.commands import (
     AbandonBlobs,
     AbortMultipartUpload,
     Audited,
+    BindGrants,
     ChangeClusterNode,
     ChangeImport,
     ChangeImportedVersion,
@@ -91,6 +92,7 @@ from rucket.state.rules import (
     encryption_rules,
     entity_rules,
     extent_rules,
+    grant_binding,
     iam_user_commands,
     import_rules,
     multipart_rules,
@@ -173,7 +175,8 @@ def apply_entries(
 
 def _update_derived_rows(command: Command, entry: LogEntry, rows: BatchedRows) -> None:
     """Updates the rows that depend on what a command has written to the watched tables."""
-    if not isinstance(command, ResealSecrets):  # It must not override the earlier state of a key.
+    # These commands change only the form of a row, so they must not override its earlier state.
+    if not isinstance(command, (ResealSecrets, BindGrants)):
         update_pending_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
     advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
     rows.watched_writes.clear()
@@ -276,6 +279,8 @@ def apply_command(
             return user_conversion.raise_version_and_convert(command, hlc, transaction)
         case ConvertUsers():
             return user_conversion.convert_users(hlc, transaction)
+        case BindGrants():
+            return grant_binding.bind_grants(command, hlc, transaction)
         case PutEntities():
             return entity_rules.put_entities(command, hlc, transaction)
         case MergeEntities():

@@ -15,6 +15,7 @@ from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
+    BindGrants,
     ChangeImport,
     ChangeImportedVersion,
     ChangeObject,
@@ -38,6 +39,7 @@ from rucket.state.commands import (
     PutUser,
     RenameObject,
 )
+from rucket.state.iam.kinds import TRUST_POLICY
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
 from rucket.state.regions.causality import change_timestamps, is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
@@ -223,6 +225,13 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             users = [UserChange("", key.owner) for key in keys if key.kind in USER_KINDS]
             requests = _request_changes(command, map(Setting.of_entity, keys))
             return (*users, *map(EntityChange, keys), *requests)
+        case BindGrants():
+            return tuple(
+                EntityChange(TRUST_POLICY.key(each.owner))
+                if each.is_role
+                else BucketChange(each.owner, hlc)
+                for each in command.policies
+            )
         case _:
             raise unhandled(command, "reaches_regions")
 

@@ -924,6 +924,25 @@ class ResealSecrets(Record, frozen=True, tag=55):
     secrets: tuple[ResealedSecret, ...]
 
 
+class BoundPolicy(Record, frozen=True):
+    """A policy before and after binding. `owner` is a bucket's name or a role's ID."""
+
+    owner: str
+    is_role: bool
+    expected: bytes
+    bound: bytes
+
+
+class BindGrants(Record, frozen=True, tag=56):
+    """Binds the grants of earlier releases to IDs. Requires cluster version 10 in all regions.
+
+    See `rucket.state.rules.grant_binding`.
+    """
+
+    commit_id: Id
+    policies: tuple[BoundPolicy, ...]
+
+
 Command = (
     CreateBucket
     | DeleteBucket
@@ -973,6 +992,7 @@ Command = (
     | PutEntities
     | MergeEntities
     | ConvertUsers
+    | BindGrants
     | CreateIamUser
     | DeleteIamUser
 )

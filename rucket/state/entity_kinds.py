@@ -32,8 +32,8 @@ from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials.key_uses import KEY_USE, KeyUseView
 from rucket.state.credentials.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
 from rucket.state.credentials.session_kinds import SESSION_KINDS
-from rucket.state.iam.generations import FORMER_HOLDER
 from rucket.state.iam.kinds import RECORD_KINDS
+from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.iam.record_view import RecordView
 from rucket.state.iam.user_facts import USER_KINDS
 from rucket.state.regions.entities import kind_prefix

@@ -80,6 +80,8 @@ from rucket.state.commands import (
     AbandonBlobs,
     AbortMultipartUpload,
     Attributed,
+    BindGrants,
+    BoundPolicy,
     ChangeClusterNode,
     ChangeImport,
     ChangeImportedVersion,
@@ -332,6 +334,7 @@ COMMANDS: list[Command] = [
     ChangeImport(ID, 7, "bucket", "begin", "https://old.example.com/bucket", "pass", "eu"),
     ChangeImportedVersion(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), "pass", None, 1),
     ResealSecrets(ID, (ResealedSecret("A", b"old", b"new"), ResealedSecret("K", b"o", b"n", 70))),
+    BindGrants(ID, (BoundPolicy("bucket", is_role=False, expected=b"old", bound=b"new"),)),
 ]
 
 OUTCOMES: list[Outcome] = [

@@ -32,6 +32,7 @@ from rucket.devices.node_devices import DeviceWatch, find_drained
 from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
+from rucket.jobs.grant_upgrade import watch_legacy_grants
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.jobs.reclaiming.garbage import orphans_job
@@ -311,6 +312,7 @@ def _local_monitors(
 
     return [
         ("master-keys", build_master_key_watch(ports, guard).run),
+        ("legacy-grants", partial(watch_legacy_grants, context)),
         ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), should_measure)),
         *(
             ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))

@@ -580,9 +580,8 @@ def _decide_by_bucket(
         return _IN_OWN_BUCKET
     grant, reach = None, PrincipalMatch.NONE
     if document is not None:
-        generation = "" if requester.identity is None else requester.identity.generation
         statement, reach = read_policy(document).evaluate_for(
-            requester, action, resource, context, generation
+            requester, action, resource, context, is_bound=True
         )
         if statement is not None and statement.effect is Effect.DENY:
             denial = Decision(False, Reason.POLICY_DENIES, statement, None, BUCKET_POLICY)  # noqa: FBT003

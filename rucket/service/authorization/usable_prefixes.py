@@ -119,10 +119,9 @@ class BucketReach:
         yield folder + _WILDCARD
         access, find = self._access, lookup(self._access.known)
         arn, requester = BUCKET_ARN_PREFIX + self._bucket.name, access.requester
-        generation = "" if requester.identity is None else requester.identity.generation
         for base, statement in relevant_statements(access, arn, self._bucket):
             is_named = statement.principals.include(requester.principal_names) or bool(
-                statement.principals.reach(requester, generation)
+                statement.principals.reach_by_id(requester)
             )
             if is_named == statement.excludes_principals:
                 continue

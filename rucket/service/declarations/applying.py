@@ -74,10 +74,6 @@ def _items(
             for each in declarations.accounts
         ),
         *(
-            (f"bucket {each.name}", partial(review_bucket, context, root, each))
-            for each in declarations.buckets
-        ),
-        *(
             (f"policy {each.name}", partial(review_policy, context, root, each))
             for each in declarations.policies
         ),
@@ -88,6 +84,10 @@ def _items(
         *(
             (f"user {each.name}", partial(review_user, context, root, each))
             for each in declarations.users
+        ),
+        *(
+            (f"bucket {each.name}", partial(review_bucket, context, root, each))
+            for each in declarations.buckets
         ),
     ]
 

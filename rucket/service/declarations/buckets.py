@@ -25,9 +25,9 @@ from rucket.model.names import check_bucket_name
 from rucket.policy.access_control_list import AccessControlList, Grant, stored_acl
 from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.authorization.decision import OWNER_ENFORCED
-from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.declarations.plan import Review, Step
+from rucket.service.identity.policy_principals import bind_bucket_policy
 from rucket.service.identity.users import is_user
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.service.s3.new_objects import (
@@ -38,7 +38,7 @@ from rucket.service.s3.new_objects import (
 from rucket.service.s3.setting_rules import require_support
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
-from rucket.state.iam.generations import resolve_generations
+from rucket.state.iam.bindings import shown_policy
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
@@ -92,13 +92,15 @@ async def _add_document(
 def _stored_form(context: ServiceContext, name: str, document: bytes) -> bytes:
     if name != POLICY:
         return document
-    return context.index.read(lambda snapshot: bind_bucket_policy(snapshot, document))
+    return context.index.read(
+        lambda snapshot: bind_bucket_policy(context.settings, snapshot, document)
+    )
 
 
 def _are_equal(context: ServiceContext, name: str, stored: bytes | None, declared: bytes) -> bool:
     if name == POLICY and stored is not None:
         with context.index.snapshot() as snapshot:
-            stored = resolve_generations(snapshot, stored)
+            stored = shown_policy(snapshot, stored)
         return bool(json.loads(stored) == json.loads(declared))
     return stored == declared
 

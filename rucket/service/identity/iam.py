@@ -26,6 +26,7 @@ from rucket.model.errors import (
 from rucket.model.records import AccessKey, IamUser, User
 from rucket.policy.bucket_policy import check_keys_for_version
 from rucket.policy.identity_policy import check_identity_policy
+from rucket.policy.principal_tags import Name
 from rucket.ports.index import Table
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.commits import committed, new_commit_id
@@ -33,6 +34,7 @@ from rucket.service.identity.iam_commits import (
     commit_writes,
     new_id,
     record_holder,
+    record_vacancy,
     require_support,
     root_created_hlc_of,
 )
@@ -55,7 +57,6 @@ from rucket.state.commands import (
     PutUser,
 )
 from rucket.state.iam import links, user_facts
-from rucket.state.iam.generations import Name
 from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.preconditions import check_user_deletion
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
@@ -159,6 +160,7 @@ async def create_iam_user(
         iam=IamUser(root_id, name, path),
     )
     writes = tuple(facts(user.canonical_id))
+    await record_vacancy(context, _name_of(user))
     command: PutUser | CreateIamUser
     if context.index.read(supports_iam_records) or writes:
         require_support(context, writes)
@@ -215,6 +217,7 @@ async def rename_iam_user(context: ServiceContext, user: User, name: str, path: 
     if path:
         writes.append(user_facts.PATH.write(user_id, validate_parameter("NewPath", path, PATH)))
     await record_holder(context, _name_of(user), user_id)
+    await record_vacancy(context, _name_of(user)._replace(name=name))
     await commit_writes(context, *_pin_conflicting_names(context, user), *writes)
 
 

@@ -7,14 +7,17 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidRequest, NoSuchEntity, NoSuchUser, OperationAborted
 from rucket.model.feature_versions import IAM_VERSION
+from rucket.policy.principal_tags import NOBODY
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.identity.policy_principals import has_legacy_readers
 from rucket.service.node_versions import require_version
 from rucket.service.region_support import regions_behind, regions_without_iam_records
 from rucket.service.repeated_requests import writes_to_commit
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.iam import user_facts
-from rucket.state.iam.generations import FORMER_HOLDER
+from rucket.state.iam.holders import find_holder
+from rucket.state.iam.legacy_grants import FORMER_HOLDER, key_of_name
 from rucket.state.outcomes import Conflicted
 from rucket.state.rows import find_user, find_user_name
 
@@ -22,9 +25,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.entities import EntityWrite
+    from rucket.policy.principal_tags import Name
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.state.iam.generations import Name
 
 _ID_RANDOM_BYTES: Final = 10
 _RESTRICTING_KINDS: Final = frozenset(
@@ -74,19 +77,26 @@ def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> N
 async def record_holder(context: ServiceContext, name: Name, holder_id: str) -> None:
     """Records a user or role before it gives up its name, so that no successor gets its grants.
 
-    The record is harmless if the deletion or renaming then fails. A region of an earlier release
-    would not understand the policies that result from it.
+    Only a rolling upgrade needs the record (`rucket.state.iam.legacy_grants`). The record is
+    harmless if the deletion or renaming then fails.
     """
     version = FORMER_HOLDER.since_version
     with context.index.snapshot() as snapshot:
         if (
-            cluster_version(snapshot) < version
+            not has_legacy_readers(context.settings, snapshot)
+            or cluster_version(snapshot) < version
             or regions_behind(snapshot, context.settings.other_regions, version)
-            or FORMER_HOLDER.get(snapshot, name.key, holder_id)
+            or FORMER_HOLDER.get(snapshot, key_of_name(name), holder_id)
         ):
             return
-    write = FORMER_HOLDER.write(name.key, value=True, name=holder_id)
+    write = FORMER_HOLDER.write(key_of_name(name), value=True, name=holder_id)
     committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
+
+
+async def record_vacancy(context: ServiceContext, name: Name) -> None:
+    """Keeps the legacy grants to a name that has no holder from the user or role that takes it."""
+    if context.index.read(lambda snapshot: find_holder(snapshot, name)) is None:
+        await record_holder(context, name, NOBODY)
 
 
 async def commit_writes(

@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import NoSuchEntity
+from rucket.policy.principal_tags import Name
 from rucket.service.identity.iam_commits import (
     commit_writes,
     new_id,
     record_holder,
+    record_vacancy,
     root_created_hlc_of,
 )
 from rucket.state.iam import kinds, links
-from rucket.state.iam.generations import Name
 from rucket.state.iam.kinds import IamRecord, RecordType
 from rucket.state.iam.lookups import find_record
 
@@ -63,7 +64,10 @@ async def create_record(
     root_id = requester.canonical_id
     root_created_hlc = context.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
     record = IamRecord(record_type, requester.account_id, root_id, root_created_hlc, name, path)
-    await commit_writes(context, *facts(record_id), kinds.RECORD.write(record_id, record))
+    writes = facts(record_id)
+    if record_type is RecordType.ROLE:
+        await record_vacancy(context, Name(requester.account_id, "role", name))
+    await commit_writes(context, *writes, kinds.RECORD.write(record_id, record))
     with context.index.snapshot() as snapshot:
         found = find_record(snapshot, record_id)
     if found is None:

@@ -13,11 +13,13 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from rucket.policy.principal_tags import Name
 from rucket.policy.requester import Identity, NamedPolicy
 from rucket.service.authorization.managed_policies import DENY_ALL, MANAGED_POLICIES
 from rucket.state.iam import kinds
-from rucket.state.iam.generations import Name, generation_of
+from rucket.state.iam.holders import Holder, claim_of_user
 from rucket.state.iam.kinds import is_built_in, values_of
+from rucket.state.iam.legacy_grants import legacy_digest
 from rucket.state.iam.lookups import find_record, find_referenced
 from rucket.state.iam.user_facts import MEMBERSHIP, USER_ATTACHMENT, USER_BOUNDARY
 
@@ -44,8 +46,16 @@ def identity_of_user(
     policy_ids = *iam.managed_policies, *values_of(snapshot, USER_ATTACHMENT, user_id)
     granted = granted_by(cache, snapshot, policy_ids, values_of(snapshot, MEMBERSHIP, user_id))
     boundary = _boundary(cache, snapshot, USER_BOUNDARY.get(snapshot, user_id))
-    generation = generation_of(snapshot, Name(account_id, "user", iam.name), user_id)
-    return Identity(user_id, iam.path, (*inline, *granted), boundary, generation=generation)
+    requested, claimed_hlc = claim_of_user(snapshot, user_id) or (iam.name, 0)
+    name, holder = Name(account_id, "user", iam.name), Holder(user_id, claimed_hlc)
+    return Identity(
+        user_id,
+        iam.path,
+        (*inline, *granted),
+        boundary,
+        legacy_digest=legacy_digest(snapshot, name, holder),
+        lost_name="" if requested == iam.name else requested,
+    )
 
 
 def identity_of_role(
@@ -54,9 +64,13 @@ def identity_of_role(
     """Builds the `Identity` of a role, including the role's policies."""
     boundary = _boundary(cache, snapshot, kinds.BOUNDARY.get(snapshot, role.record_id))
     policies = _record_policies(cache, snapshot, role)
-    generation = generation_of(snapshot, Name(role.account_id, "role", role.name), role.record_id)
+    name, holder = (
+        Name(role.account_id, "role", role.name),
+        Holder(role.record_id, role.claimed_hlc),
+    )
+    digest = legacy_digest(snapshot, name, holder)
     return Identity(
-        role.record_id, role.path, policies, boundary, is_role=True, generation=generation
+        role.record_id, role.path, policies, boundary, is_role=True, legacy_digest=digest
     )
 
 

@@ -22,7 +22,7 @@ from rucket.state.credentials import service_keys, session_kinds
 from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
-from rucket.state.iam.generations import FORMER_HOLDER
+from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.regions.entities import find_entity, is_denial
 from rucket.state.regions.setting_requests import SETTING_REQUEST
 from rucket.state.versions.object_lock import COMPLIANCE

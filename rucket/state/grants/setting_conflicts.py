@@ -21,7 +21,7 @@ from rucket.state.access.repetitions import COMBINED_DOCUMENTS, is_same_value
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.request_recording import RECORDED_KINDS
-from rucket.state.grants.setting_values import setting_value
+from rucket.state.grants.setting_values import forms_of, setting_value
 from rucket.state.iam.kinds import DEFAULT_VERSION
 from rucket.state.regions.entities import key_of_entity_row
 from rucket.state.regions.setting_requests import (
@@ -148,7 +148,7 @@ def _derive(snapshot: Snapshot, setting: Setting) -> SettingConflict:
     disputed, overwritten = [], []
     for request in current.requests:
         is_superseded = any(other.has_seen(request) for other in current.requests)
-        if is_superseded or not _has_lost(request, setting, current):
+        if is_superseded or not _has_lost(snapshot, request, setting, current):
             continue
         # The winner can be a repetition too, if it had to be written.
         if is_combined and (request.is_repetition or 0 < repeated_hlc < request.hlc):
@@ -160,16 +160,18 @@ def _derive(snapshot: Snapshot, setting: Setting) -> SettingConflict:
     return SettingConflict(tuple(disputed), tuple(overwritten))
 
 
-def _has_lost(request: Request, setting: Setting, current: SettingValue) -> bool:
+def _has_lost(
+    snapshot: Snapshot, request: Request, setting: Setting, current: SettingValue
+) -> bool:
     """Returns whether a request that no other request has seen asked for another value."""
-    content = request.content
+    content, forms = request.content, forms_of(snapshot, setting, current.value)
     if request.is_repetition:
         has_missed = content.repeated_hlc < current.hlc <= request.hlc
-        return has_missed and content.value != current.value and setting.name not in content.kept
+        return has_missed and content.value not in forms and setting.name not in content.kept
     if request.hlc > current.hlc:
         return False  # A request can arrive before its row.
     if setting.kind == DEFAULT_VERSION.number:
         return not is_same_value(DEFAULT_VERSION, content.value, current.value)
     if setting.kind == SERVICE_KEY.number and request.hlc == current.hlc:
         return False  # Each region seals the secret differently, so the digests differ.
-    return content.value != digest_of(current.value)
+    return content.value not in map(digest_of, forms)

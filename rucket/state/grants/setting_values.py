@@ -4,6 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
+from rucket.model.buckets.configurations import POLICY
+from rucket.model.feature_versions import BOUND_GRANTS_VERSION
+from rucket.policy.principal_tags import before_upgrade
+from rucket.state.cluster_version import cluster_version
+from rucket.state.iam.kinds import TRUST_POLICY
 from rucket.state.regions.entities import find_entity
 from rucket.state.regions.setting_requests import (
     ALL_NAMES,
@@ -33,6 +40,19 @@ class SettingValue(NamedTuple):
     owner_id: str = ""
 
 
+def forms_of(snapshot: Snapshot, setting: Setting, value: bytes | None) -> set[bytes | None]:
+    """Returns a setting's value, and the form that it had before an upgrade bound its grants."""
+    is_trust = setting.kind == TRUST_POLICY.number
+    is_policy = is_trust or (setting.kind, setting.name) == (BUCKET_SETTING, POLICY)
+    if value is None or not is_policy or cluster_version(snapshot) < BOUND_GRANTS_VERSION:
+        return {value}
+    if not is_trust:
+        return {value, before_upgrade(value)}
+    trust = TRUST_POLICY.codec.decode(value)
+    earlier = replace(trust, document=before_upgrade(trust.document))
+    return {value, TRUST_POLICY.codec.encode(earlier)}
+
+
 def setting_value(snapshot: Snapshot, setting: Setting) -> SettingValue:
     """Returns the state of a bucket's setting or of an entity."""
     requests = requests_for(snapshot, setting)
@@ -56,6 +76,8 @@ def setting_value(snapshot: Snapshot, setting: Setting) -> SettingValue:
     ]
     changes = [each for each in requests if not each.is_repetition]
     last = max(changes, key=lambda each: each.hlc, default=None)
-    if last is not None and last.content.value == digest_of(value):
+    if last is not None and last.content.value in map(
+        digest_of, forms_of(snapshot, setting, value)
+    ):
         hlc = last.hlc  # Restoring a deleted bucket gives all its documents a new timestamp.
     return SettingValue(value, hlc, requests, bucket.owner_id)

@@ -10,14 +10,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import IMPORTS_VERSION, QUOTAS_VERSION, TENANT_LIMITS_VERSION
+from rucket.model.feature_versions import (
+    BOUND_GRANTS_VERSION,
+    IMPORTS_VERSION,
+    QUOTAS_VERSION,
+    TENANT_LIMITS_VERSION,
+)
 from rucket.ports.index import Table
 from rucket.state.buckets.account_quotas import accounts_with_quota, sync_account_quota
 from rucket.state.buckets.import_access import sync_all_import_flags
 from rucket.state.buckets.quota_counters import sync_all_quota_counters
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.new_stores import record_first_version
+from rucket.state.iam.legacy_grants import record_upgrade
 from rucket.state.outcomes import Committed
 from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import USER
@@ -41,7 +46,6 @@ def raise_version_and_convert(
     """Raises the cluster version, and starts the conversions that the new version requires."""
     before = supports_entities(transaction), supports_iam_records(transaction)
     old_version = cluster_version(transaction)
-    record_first_version(command.version, hlc, transaction)
     outcome = raise_cluster_version(command, hlc, transaction)
     if old_version < QUOTAS_VERSION <= command.version:
         sync_all_quota_counters(transaction)
@@ -50,6 +54,8 @@ def raise_version_and_convert(
     if old_version < TENANT_LIMITS_VERSION <= command.version:
         for owner_id in accounts_with_quota(transaction):
             sync_account_quota(owner_id, transaction)
+    if old_version < BOUND_GRANTS_VERSION <= command.version:
+        record_upgrade(hlc, transaction)
     if (supports_entities(transaction), supports_iam_records(transaction)) != before:
         _convert_from(b"", transaction)
     return outcome

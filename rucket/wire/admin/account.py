@@ -29,8 +29,8 @@ from rucket.service.minio.admin_action_translation import SET_USER_STATUS
 from rucket.service.minio.users import set_user_disabled
 from rucket.service.node_versions import require_version
 from rucket.service.notifications.targets import usable_targets
+from rucket.state.iam.holders import arn_of_user
 from rucket.state.iam.links import USER
-from rucket.state.iam.trust import arn_of_user
 from rucket.state.rows import find_statistics
 from rucket.wire.admin.account_access import (
     access_to,

@@ -17,7 +17,7 @@ from rucket.policy.bucket_policy import check_policy
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import Decision, decide
 from rucket.service.authorization.explanations import explain
-from rucket.service.authorization.policy_binding import bind_bucket_policy
+from rucket.service.identity.policy_principals import bind_bucket_policy
 from rucket.service.identity.users import account_id_of, find_requester
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.rows import find_object
@@ -97,7 +97,7 @@ def simulate(
         document = simulation.policy.encode()
         check_policy(document, bucket.name)
         with context.index.snapshot() as snapshot:
-            document = bind_bucket_policy(snapshot, document)
+            document = bind_bucket_policy(context.settings, snapshot, document)
         configurations = {**bucket.configurations, POLICY: document}
         bucket = msgspec.structs.replace(bucket, configurations=configurations)
     response = _explain(decide(access, bucket, metadata))

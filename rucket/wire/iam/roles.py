@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import MalformedPolicyDocument
 from rucket.service.identity import iam_records
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.iam_validation import (
@@ -15,11 +14,11 @@ from rucket.service.identity.iam_validation import (
     trust_document,
     validate_parameter,
 )
-from rucket.service.identity.policy_principals import binds_to_ids, require_principals
+from rucket.service.identity.policy_principals import bind_trust_policy
 from rucket.state.iam import kinds
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import DEFAULT_SESSION_S, max_session_s_of
-from rucket.state.iam.trust import bind_principals, trust_policy_of
+from rucket.state.iam.trust import trust_policy_of
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation
 from rucket.wire.iam.permissions import RequestedPolicy, boundary_element, encode_policy
@@ -69,13 +68,10 @@ def _setting_writes(call: Call, role_id: str) -> list[EntityWrite]:
     return writes
 
 
-async def _trust_policy(call: Call, parameter: str, role_id: str = "") -> kinds.TrustPolicy:
+def _trust_policy(call: Call, parameter: str, role_id: str = "") -> kinds.TrustPolicy:
     document = trust_document(call.text(parameter))
     with call.context.index.snapshot() as snapshot:
-        trust = bind_principals(snapshot, document, to_ids=binds_to_ids(call.context, snapshot))
-        replaced = trust_policy_of(snapshot, role_id) if role_id else None
-    await require_principals(call.context, document, replaced, MalformedPolicyDocument)
-    return trust
+        return bind_trust_policy(call.context.settings, snapshot, document, role_id)
 
 
 async def _create_role(call: Call) -> Value:
@@ -84,7 +80,7 @@ async def _create_role(call: Call) -> Value:
     tags = requested_tags(call, _ROLE)
     boundary = RequestedPolicy(call, call.text("PermissionsBoundary", ""))
     authorize_creation(call, _ROLE, f"role{path}{name}", tags, boundary.as_key(BOUNDARY_KEY))
-    trust = await _trust_policy(call, "AssumeRolePolicyDocument")
+    trust = _trust_policy(call, "AssumeRolePolicyDocument")
 
     def attribute_writes(role_id: str) -> list[EntityWrite]:
         writes = [kinds.TRUST_POLICY.write(role_id, trust), *_setting_writes(call, role_id)]
@@ -117,7 +113,7 @@ async def _update_description(call: Call) -> Value:
 
 async def _update_trust_policy(call: Call) -> Value:
     role = authorized_subject(call, _ROLE).record
-    trust = await _trust_policy(call, "PolicyDocument", role.record_id)
+    trust = _trust_policy(call, "PolicyDocument", role.record_id)
     authorize_grants_of(call, subject_of_record(role))
     await commit_writes(call.context, kinds.TRUST_POLICY.write(role.record_id, trust))
     return {}

@@ -14,10 +14,10 @@ from rucket.model.errors import InvalidInput, NoSuchEntity, ValidationError
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.identity.iam_validation import LONG_NAME, validate_parameter
 from rucket.state.iam import kinds, user_facts
+from rucket.state.iam.holders import arn_of_user
 from rucket.state.iam.kinds import RecordType, is_built_in, values_of
 from rucket.state.iam.links import USER
 from rucket.state.iam.lookups import find_by_arn, find_by_name, find_referenced
-from rucket.state.iam.trust import arn_of_user
 from rucket.state.rows import find_user, qualified_user_name
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.service.identity import iam
 from rucket.service.identity.iam_validation import PATH, SHORT_NAME, validate_parameter
+from rucket.state.iam.holders import arn_of_user
 from rucket.state.iam.links import USER
-from rucket.state.iam.trust import arn_of_user
 from rucket.state.iam.user_facts import USER_BOUNDARY
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation, pagination_elements

@@ -20,6 +20,7 @@ from rucket.service.geo.membership.unrecorded_changes import (
     record_deleted_keys,
 )
 from rucket.service.geo.permissions.restored_region import expect_backfills
+from rucket.service.identity.grant_upgrade import bind_legacy_grants
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.registers import RegisterKind, find_register
@@ -67,7 +68,8 @@ async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
     """Adds this region and all of its existing data to multi-region replication.
 
     Raises:
-        InvalidRequest: No other regions are configured, or the region has already joined.
+        InvalidRequest: No other regions are configured, the region has already joined, or its
+            grants cannot be bound to IDs until an upgrade is finalized.
     """
     if not context.settings.other_regions:
         raise InvalidRequest(
@@ -78,6 +80,7 @@ async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
             raise InvalidRequest("This region has already joined the other regions.")
         buckets, users = _preexisting_names(snapshot)
     if not is_planned:
+        await bind_legacy_grants(context)  # A namesake in another region must not get them.
         await _join(context)
     return JoinResult(context.settings.region, buckets, users, is_planned)
 

@@ -24,12 +24,11 @@ from rucket.policy.bucket_policy import (
     check_policy,
 )
 from rucket.service.authorization.acl_modes import is_public
-from rucket.service.authorization.policy_binding import bind_bucket_policy
-from rucket.service.identity.policy_principals import binds_to_ids, require_principals
+from rucket.service.identity.policy_principals import bind_bucket_policy, require_principals
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.cluster_version import cluster_version
-from rucket.state.iam.generations import resolve_generations
+from rucket.state.iam.bindings import shown_policy
 from rucket.wire.s3.objects import mc_anonymous
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
@@ -43,12 +42,12 @@ _NO_CONTENT = 204
 
 
 async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
-    """Returns the policy as it was uploaded, unless its users or roles had to be rewritten."""
+    """Returns the policy as it was uploaded, unless a user or role has lost its name."""
     bucket = bucket_of(context, request, "GetBucketPolicy")
     document = bucket.configurations.get(POLICY)
     if document is not None:
         with context.index.snapshot() as snapshot:
-            document = resolve_generations(snapshot, document)
+            document = shown_policy(snapshot, document)
     elif await mc_anonymous.misses_public_access(request, context, bucket):
         document = mc_anonymous.PUBLIC_ACL_NOTICE
     if document is None:
@@ -65,7 +64,6 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
     policy = check_policy(document, bucket.name)
     check_keys_for_version(policy, context.index.read(cluster_version))
-    await require_principals(context, document, bucket.configurations.get(POLICY))
 
     async def store() -> None:
         bucket = bucket_of(context, request, "PutBucketPolicy")
@@ -76,8 +74,9 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
                 "bucket."
             )
         with context.index.snapshot() as snapshot:
-            replaced, to_ids = bucket.configurations.get(POLICY), binds_to_ids(context, snapshot)
-            stored = bind_bucket_policy(snapshot, document, replaced, to_ids=to_ids)
+            replaced = bucket.configurations.get(POLICY)
+            require_principals(context.settings, snapshot, document, replaced)
+            stored = bind_bucket_policy(context.settings, snapshot, document, replaced)
         await buckets.put_configuration(context, bucket, POLICY, stored)
 
     await retry_if_overtaken(store)

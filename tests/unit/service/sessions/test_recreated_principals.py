@@ -6,12 +6,10 @@ from urllib.parse import unquote
 import pytest
 
 from rucket.ports.index import Table
-from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket, DeclaredUser
-from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION
-from rucket.state.commands import RaiseClusterVersion
-from tests.unit.service.sessions.store import HOUR_MS, Caller, policy, reading
+from rucket.state.cluster_version import CLUSTER_VERSION
+from tests.unit.service.sessions.store import Caller, policy, reading
 
 DENIED = "AccessDenied"
 
@@ -40,21 +38,15 @@ def delete_user(store, name, user):
     store.root.do("DeleteUser", UserName=name)
 
 
-@pytest.mark.parametrize("is_policy_first", [False, True])
 @pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
-def test_a_bucket_policy_grants_nothing_to_a_successor_until_it_is_stored_again(
-    store, name, is_policy_first
-):
+def test_a_bucket_policy_grants_nothing_to_a_successor_until_it_is_stored_again(store, name):
     document, is_user = grant(arn_of(store, name)), name.startswith("user/")
-    if is_policy_first:
-        assert put_policy(store, document) == "ok"
-    for generation in range(3):
+    for _ in range(3):
         caller = store.user("ann") if is_user else store.root.session(RoleArn=store.role("ann"))
-        if generation or not is_policy_first:
-            assert caller.get() == DENIED
-            assert put_policy(store, document) == "ok"
+        assert caller.get() == DENIED
+        assert put_policy(store, document) == "ok"
         assert caller.get() == "ok"
-        assert json.loads(stored_policy(store)) == json.loads(document)
+        assert stored_policy(store) == document
         if is_user:
             delete_user(store, "ann", caller)
         else:
@@ -123,20 +115,6 @@ def test_a_simulated_draft_applies_to_the_current_holder_of_a_name(store):
     assert json.loads(response.answer.body)["allowed"]
 
 
-def test_a_trust_policy_that_predates_a_user_trusts_only_that_user(store):
-    role = store.role("job", Principal={"AWS": arn_of(store, "user/ann")})
-    original = unquote(store.root.do("GetRole", RoleName="job")["AssumeRolePolicyDocument"])
-    ann = store.user("ann")
-    assert ann.assume(role) == "ok"
-    delete_user(store, "ann", ann)
-    successor = store.user("ann")
-    assert successor.assume(role) == DENIED
-
-    delete_user(store, "ann", successor)
-    store.root.do("UpdateAssumeRolePolicy", RoleName="job", PolicyDocument=original)
-    assert store.user("ann").assume(role) == "ok"
-
-
 def test_a_restart_does_not_give_a_declared_grant_to_a_successor(store, caplog):
     def start(bucket):
         document = grant(arn_of(store, "user/ann"), bucket=bucket).encode()
@@ -173,19 +151,8 @@ def test_a_successor_is_shown_the_prefixes_that_it_has_been_granted(store):
     assert ann.do("GetCallerAccess", Bucket="data").texts("Prefix") == ["inbox/"]
 
 
-def raise_version(store, old_version):
-    """Repeats the store's upgrade. A new store starts with no version."""
-    if old_version is None:
-        store.node.index.delete(Table.META, CLUSTER_VERSION)
-    else:
-        store.node.index.put(Table.META, CLUSTER_VERSION, old_version.to_bytes(2))
-    command = RaiseClusterVersion(b"v" * 16, NEWEST_CLUSTER_VERSION)
-    store.runner.run(store.gateway.commits.commit(command))
-
-
 @pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
-def test_a_new_store_refuses_a_grant_to_a_principal_that_does_not_exist(store, name):
-    raise_version(store, None)
+def test_a_store_refuses_a_grant_to_a_principal_that_does_not_exist(store, name):
     arn = arn_of(store, name)
 
     assert put_policy(store, grant(arn)) == "MalformedPolicy"
@@ -195,8 +162,7 @@ def test_a_new_store_refuses_a_grant_to_a_principal_that_does_not_exist(store, n
     assert put_policy(store, grant(arn)) == "ok"
 
 
-def test_a_new_store_accepts_root_users_other_stores_and_single_sign_on(store):
-    raise_version(store, None)
+def test_a_store_accepts_root_users_other_stores_and_single_sign_on(store):
     alice = store.alice.do("GetCallerIdentity")["Account"]
     arns = [
         f"arn:aws:iam::{alice}:user/alice",
@@ -208,23 +174,39 @@ def test_a_new_store_accepts_root_users_other_stores_and_single_sign_on(store):
     assert put_policy(store, grant(arn_of(store, "user/alice"))) == "MalformedPolicy"
 
 
-@pytest.mark.parametrize("old_version", [None, 8])
-def test_an_upgraded_store_still_accepts_a_grant_to_a_future_user(store, old_version):
-    store.advance(2 * HOUR_MS)
-    raise_version(store, old_version)
-
-    assert put_policy(store, grant(arn_of(store, "user/ann"))) == "ok"
-    assert store.user("ann").get() == "ok"
-
-
-def test_a_new_store_accepts_a_declared_grant_to_a_future_user_and_its_repetition(store):
-    raise_version(store, None)
-    document = grant(arn_of(store, "user/ann"))
+def test_a_declared_grant_to_a_missing_user_reaches_no_later_holder_and_keeps_its_deny(store):
+    statements = [
+        *json.loads(grant(arn_of(store, "user/ann")))["Statement"],
+        *json.loads(grant(arn_of(store, "user/bea"), "Deny"))["Statement"],
+    ]
+    document = policy(*statements)
     declared = DeclaredBucket("data", documents={"policy": document.encode()})
     store.runner.run(apply_declarations(store.gateway, Declarations((declared,))))
 
+    assert stored_policy(store) == document
     assert put_policy(store, document) == "ok"
-    assert store.user("ann").get() == "ok"
+    assert [store.user("ann").get(), store.user("bea", reading("")).get()] == [DENIED] * 2
+    assert "arn:aws:iam::aws:deleted/" in stored_policy(store)
+
+
+def test_a_policy_of_the_maximum_size_is_returned_byte_for_byte(store):
+    ann, arn = store.user("ann"), arn_of(store, "user/ann")
+    statement = json.loads(grant([arn] * 100))["Statement"][0] | {"Sid": f'"AWS": "{arn}"'}
+    document = json.dumps({"Statement": statement}, indent=3).replace("/", "\\/").ljust(20 * 1024)
+
+    assert put_policy(store, document) == "ok"
+
+    assert [ann.get(), stored_policy(store)] == ["ok", document]
+    assert put_policy(store, document + " ") == "MalformedPolicy"
+
+
+@pytest.mark.parametrize("tag", ["#0", "#0123456789abcdef", "#=AIDAOTHER", "#AIDAOTHER"])
+def test_a_client_cannot_choose_the_binding(store, tag):
+    ann, arn = store.user("ann"), arn_of(store, "user/ann")
+
+    assert put_policy(store, grant(arn + tag)) == "ok"
+
+    assert [ann.get(), stored_policy(store)] == ["ok", grant(arn)]
 
 
 def trusting(arn, effect="Allow"):
@@ -240,8 +222,7 @@ def put_trust(store, document):
 
 
 @pytest.mark.parametrize("name", ["user/ann", "role/ann", "assumed-role/ann/test"])
-def test_a_new_store_refuses_to_trust_a_principal_that_does_not_exist(store, name):
-    raise_version(store, None)
+def test_a_store_refuses_to_trust_a_principal_that_does_not_exist(store, name):
     store.role("job")
     arn = arn_of(store, name)
 
@@ -252,8 +233,7 @@ def test_a_new_store_refuses_to_trust_a_principal_that_does_not_exist(store, nam
     assert put_trust(store, trusting(arn)) == {"ok"}
 
 
-def test_a_new_store_refuses_to_renew_the_trust_in_a_deleted_user(store):
-    raise_version(store, None)
+def test_a_store_refuses_to_renew_the_trust_in_a_deleted_user(store):
     ann, arn = store.user("ann"), arn_of(store, "user/ann")
     role = store.role("job", Principal={"AWS": arn})
     delete_user(store, "ann", ann)
@@ -262,12 +242,3 @@ def test_a_new_store_refuses_to_renew_the_trust_in_a_deleted_user(store):
     assert put_trust(store, trusting(arn)) == {"MalformedPolicyDocument"}
     assert put_trust(store, shown) == {"ok"}
     assert store.user("ann").assume(role) == DENIED
-
-
-def test_a_repeated_policy_keeps_its_stored_form_after_a_region_has_joined(store):
-    store.user("ann")
-    document, index = grant(arn_of(store, "user/ann")).encode(), store.node.index
-    stored = bind_bucket_policy(index, document)
-
-    assert bind_bucket_policy(index, document, stored, to_ids=True) == stored
-    assert bind_bucket_policy(index, document, None, to_ids=True) != stored

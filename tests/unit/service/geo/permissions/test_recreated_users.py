@@ -8,13 +8,11 @@ import pytest
 
 from rucket.model.buckets.configurations import POLICY
 from rucket.policy.requester import Session, SessionKind
-from rucket.ports.index import Table
-from rucket.service.authorization.policy_binding import bind_bucket_policy
 from rucket.service.authorization_cache import AuthorizationCache
 from rucket.service.identity import iam
 from rucket.service.identity.identities import identity_of_role
+from rucket.service.identity.policy_principals import bind_bucket_policy
 from rucket.service.identity.users import find_requester
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_name
 from rucket.wire.app import make_app
@@ -39,7 +37,8 @@ async def test_a_successor_in_another_region_inherits_no_grant(sites, is_granted
         return user
 
     async def grant():
-        await eu.configure(POLICY, bind_bucket_policy(eu.site.index, document))
+        stored = bind_bucket_policy(eu.site.gateway.settings, eu.site.index, document)
+        await eu.configure(POLICY, stored)
 
     def access():
         name = f"{root.account_id}/ann"
@@ -106,9 +105,6 @@ async def test_a_name_conflict_passes_no_grant_to_the_winner(sites, name, is_gra
             )
         return region.allows("key", requester, "shared")
 
-    for region in (eu, us):
-        region.site.index.delete(Table.META, CLUSTER_VERSION)  # A new store has no version.
-        await region.site.finish_upgrade()
     await send(eu, "PUT", "/shared")
     await deliver_all(eu, us)
     for region in (eu, us):

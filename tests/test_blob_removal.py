@@ -95,6 +95,8 @@ _WITHOUT_BLOB_FILES = (
     "datadir/access.py",
     "datadir/ownership.py",
     "backup/restored_devices.py",
+    "datadir/local_servers.py",
+    "datadir/root_secret.py",
     "datadir/run_files.py",
     "disk/audit_file.py",
     "disk/copy_on_write.py",

@@ -87,7 +87,11 @@ def test_commands_load_without_linux(command):
 
 
 def test_an_admin_command_works_without_linux(tmp_path):
-    environment = {**os.environ, "RUCKET__AUTH__SECRET_KEY": ROOT.secret_key}
+    environment = {
+        **os.environ,
+        "AWS_ACCESS_KEY_ID": ROOT.access_key,
+        "AWS_SECRET_ACCESS_KEY": ROOT.secret_key,
+    }
     with RucketProcess(tmp_path) as server:
         done = macos_python.run_rucket(
             "admin", "user", "create", "carol", "-e", server.endpoint, env=environment

@@ -27,6 +27,7 @@ from rucket.model.errors import ConfigurationError, RucketError
 _COMMANDS: Final = {
     "serve": "rucket.cli.serve",
     "server": "rucket.cli.server",
+    "credentials": "rucket.cli.credentials",
     "login": "rucket.cli.login.commands",
     "admin": "rucket.cli.admin.commands",
     "cluster": "rucket.cli.cluster.commands",
@@ -51,6 +52,7 @@ _LINUX_COMMANDS: Final = frozenset(
     {
         "serve",
         "server",
+        "credentials",
         "verify",
         "inspect",
         "backup",
@@ -76,6 +78,7 @@ _EPILOG: Final = """Examples:
 
 \b
   rucket serve -d ./data                           start a server on http://127.0.0.1:9000
+  eval "$(rucket credentials)"                     put the root key into the environment
   rucket admin user create alice                   create a user with an access key
   aws --endpoint-url http://127.0.0.1:9000 s3 ls   connect with any S3 client
   rucket verify -d ./data                          check a stopped server for corruption

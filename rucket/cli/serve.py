@@ -3,27 +3,35 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import shlex
+import sys
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from rucket.cli.credentials import shell_lines
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
+from rucket.daemon.root_key import check_root_key, local_server_of
 from rucket.daemon.server import run_server
 from rucket.daemon.service_manager import report_ready
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.version import VERSION
 from rucket.datadir.machine_disks import format_paths
 from rucket.model.errors import ConfigurationError
-from rucket.observe.log import configure_logging
+from rucket.observe.log import configure_logging, get_logger
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from rucket.config.settings import Settings
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
+
+_log = get_logger(__name__)
 
 _HELP: Final = """Start a server in the foreground.
 
@@ -45,8 +53,9 @@ key is an error. For example:
   access_key = "..."         RUCKET__AUTH__ACCESS_KEY=...
   secret_key = "..."         RUCKET__AUTH__SECRET_KEY=...
 
-By default, the server listens on 127.0.0.1:9000 with the access key rucket and the secret key
-rucket123. To listen on any other host, you must set auth.secret_key.
+By default, the server listens on 127.0.0.1:9000. Unless you set auth.secret_key, the first start
+generates the root key. The server prints that key only to a terminal, and `rucket credentials`
+prints it again.
 """
 
 _EPILOG: Final = """Examples:
@@ -155,10 +164,10 @@ def serve(
             "bind": cluster_bind,
         },
     }
-    start_or_check(load_settings(config, flags), check=check)
+    start_or_check(load_settings(config, flags), check=check, config=config)
 
 
-def start_or_check(settings: Settings, *, check: bool) -> None:
+def start_or_check(settings: Settings, *, check: bool, config: Path | None = None) -> None:
     """Runs a server until it stops, or only checks whether a server could start."""
     machine = settings.machine
     if (machine.convert or machine.grow_to or machine.peer_bind) and not settings.is_one_machine:
@@ -166,8 +175,9 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
             "machine.convert, machine.grow_to and machine.peer_bind apply only to a store with "
             "parity. Set machine.disks, or remove these settings"
         )
+    check_root_key(settings)
     check_only: Callable[[Settings], bool] = check_start
-    run: Callable[[Settings, Callable[[], None]], int] = run_server
+    run: Callable[[Settings, Callable[[Settings], None]], int] = run_server
     if settings.is_one_machine:
         from rucket.daemon.machine.start import check_machine_start, run_machine
 
@@ -179,8 +189,12 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
         typer.echo(f"the settings are valid; {state}")
         return
 
-    def announce() -> None:
-        _print_banner(settings)
+    def announce(running: Settings) -> None:
+        command = _credentials_command(running, config)
+        if running.logging.format == "pretty":
+            _print_banner(running, command)
+        elif not running.auth.has_configured_secret:
+            _log.info("the root key was generated. To print the key, run this", command=command)
         report_ready()
 
     raise typer.Exit(run(settings, announce))
@@ -190,15 +204,30 @@ def _data_paths(settings: Settings) -> str:
     return format_paths(settings.machine.disks or [settings.storage.data_dir])
 
 
-def _print_banner(settings: Settings) -> None:
+def _credentials_command(settings: Settings, config: Path | None) -> str:
+    words = ["rucket", "credentials"]
+    if config is not None:
+        words += ["-c", str(config.absolute())]
+    if not settings.is_one_machine:
+        words += ["-d", str(settings.storage.data_dir)]
+    return shlex.join(words)
+
+
+def _is_output_private() -> bool:
+    """Whether standard output is no log. A container's engine records even its terminal."""
+    is_container = os.getpid() == 1 or "RUCKET_ENDPOINT_FILE" in os.environ
+    return sys.stdout is not None and sys.stdout.isatty() and not is_container
+
+
+def _print_banner(settings: Settings, credentials_command: str) -> None:
     """Prints the startup banner with the endpoints and suggested next commands."""
-    if settings.logging.format != "pretty":
-        return
     server = settings.server
-    if settings.auth.has_default_credentials:
-        credentials = f"access key {settings.auth.access_key}, the documented default secret"
-    else:
-        credentials = f"access key {settings.auth.access_key}, the secret from your settings"
+    origin, setup = "the secret from your settings", ""
+    if not settings.auth.has_configured_secret:
+        origin = f"a generated secret\n  print the key      {credentials_command}"
+        if _is_output_private():
+            lines = "\n".join(shell_lines(local_server_of(settings)))
+            setup = f"\nTo connect as the root user, paste these lines into a shell:\n\n{lines}\n"
     metrics = "off"
     if settings.metrics.enabled:
         address = settings.metrics_address
@@ -214,11 +243,11 @@ Rucket {VERSION} is ready.
   metrics            {metrics}
   region             {server.region}
   data               {_data_paths(settings)}
-  root user          {credentials}
+  root user          access key {settings.auth.access_key}, {origin}
 
   try                aws --endpoint-url {server.endpoint} s3 ls
   create a user      rucket admin user create NAME -e {server.endpoint}
   stop               Ctrl-C
-"""
+{setup}"""
     with contextlib.suppress(OSError):  # standard output may be closed
         typer.echo(text)

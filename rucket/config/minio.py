@@ -25,10 +25,6 @@ from rucket.config.declare import BucketDeclaration
 from rucket.config.earlier_drives import holds_earlier_store, other_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
 from rucket.config.section import INITIAL_SECRET, SHARED_SECRET_LENGTH_MIN
-from rucket.config.settings import (
-    DEFAULT_SECRET_ACCESS_KEY,
-    SECRET_LENGTH_MIN,
-)
 from rucket.config.sources import load_settings
 from rucket.config.storage import DeviceSettings
 from rucket.config.text_files import read_text
@@ -41,6 +37,7 @@ from rucket.net.cluster.member_identity import derive_secret
 from rucket.store.blobs.device_preparation import read_registry
 from rucket.store.blobs.device_records import OWNER_NAME
 from rucket.validation.units import parse_quantity
+from rucket.validation.weak_secrets import PUBLISHED_SECRETS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -77,7 +74,7 @@ _IMAGE_DEFAULTS: Final = {
 }
 """The variables that MinIO's image sets. They have no effect unless their files exist."""
 
-_PUBLIC_PASSWORDS: Final = ("minioadmin", DEFAULT_SECRET_ACCESS_KEY)
+_PASSWORD_LENGTH_MIN: Final = 8
 _CLEANUP_INTERVAL_S_MAX: Final = 3600
 _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
@@ -93,7 +90,7 @@ _WITHOUT_LISTENERS: Final = {
     "metrics": {"enabled": False},
     "console": {"enabled": False},
 }
-"""Overrides that allow the settings to load even if credentials are missing or ports conflict."""
+"""Overrides that allow the settings to load even if a secret is weak or ports conflict."""
 
 _PLACEHOLDER_SECRET: Final = "replaced once the root credentials are known"  # noqa: S105
 _PLACEHOLDER_SOURCE: Final = "dns:invalid"
@@ -271,7 +268,7 @@ def _lacks_root_key() -> bool:
     for defaults in ((), _PLACEHOLDER_CLUSTER):
         with suppress(ConfigurationError, OSError):
             settings = load_settings(None, _WITHOUT_LISTENERS, defaults=defaults)
-            return settings.auth.has_default_credentials
+            return not settings.auth.has_configured_secret
     return False
 
 
@@ -434,7 +431,7 @@ def _derived_secrets(
     The initial secret never changes, so it comes from the first root credentials. Later
     credentials become the peer key, so that the first credentials alone no longer admit a node.
     """
-    if root[1] in _PUBLIC_PASSWORDS:
+    if root[1] in PUBLISHED_SECRETS:
         raise ConfigurationError(
             "the root password is a publicly known default, so the nodes cannot use it to "
             "authenticate each other. Choose another MINIO_ROOT_PASSWORD, or set "
@@ -444,7 +441,7 @@ def _derived_secrets(
         _credential(variables, "MINIO_ROOT_USER_OLD") or root[0],
         _credential(variables, "MINIO_ROOT_PASSWORD_OLD") or root[1],
     )
-    if first[1] in _PUBLIC_PASSWORDS:
+    if first[1] in PUBLISHED_SECRETS:
         raise ConfigurationError(
             "MINIO_ROOT_PASSWORD_OLD is a publicly known default, so it cannot protect the "
             "cluster's stored secrets. Remove the variable, or set it to the root password of "
@@ -637,9 +634,9 @@ def _credentials(variables: _Variables) -> tuple[str, str] | None:
                 f"{user_name} must have 3 to 128 printable ASCII characters, without spaces, "
                 "commas, colons or equals signs"
             )
-        if len(password.encode(errors="replace")) < SECRET_LENGTH_MIN:
+        if len(password.encode(errors="replace")) < _PASSWORD_LENGTH_MIN:
             raise ConfigurationError(
-                f"{password_name} must have at least {SECRET_LENGTH_MIN} characters"
+                f"{password_name} must have at least {_PASSWORD_LENGTH_MIN} characters"
             )
         if any("\ud800" <= character <= "\udfff" for character in password):
             raise ConfigurationError(f"{password_name} is not valid UTF-8. Choose another password")
@@ -679,10 +676,16 @@ def _with_credentials(
         raise ConfigurationError(
             "a user in auth.users has the same access key as the root user. Choose another key"
         )
-    if password in _PUBLIC_PASSWORDS:
+    if password in PUBLISHED_SECRETS and not auth.allow_weak_keys:
+        advice = "Choose another password, or set RUCKET__AUTH__ALLOW_WEAK_KEYS=true"
+        if settings.unrecognized_proxy_url:
+            raise ConfigurationError(
+                "the root password is a publicly known default, and the server has a public URL. "
+                + advice
+            )
         warnings.append(
-            "The root password is a publicly known default. Change it before other people can "
-            "reach this server."
+            "The root password is a publicly known default, so it works only for direct requests "
+            f"from loopback, and not through the published port of a container. {advice}."
         )
     auth = auth.model_copy(update={"access_key": user, "secret_key": SecretStr(password)})
     return settings.model_copy(update={"auth": auth})
@@ -812,7 +815,7 @@ def _webhooks(variables: _Variables) -> Values:
 def _require_credentials(
     sources: Sequence[tuple[str, Values]], defaults: Sequence[tuple[str, Values]]
 ) -> None:
-    if load_settings(None, _WITHOUT_LISTENERS, sources, defaults).auth.has_default_credentials:
+    if not load_settings(None, _WITHOUT_LISTENERS, sources, defaults).auth.has_configured_secret:
         raise ConfigurationError(
             "the root user has no credentials. Set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike "
             "MinIO, Rucket does not fall back to minioadmin"

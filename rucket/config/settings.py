@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import re
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
@@ -41,19 +41,19 @@ from rucket.config.section import Section
 from rucket.config.storage import StorageSettings
 from rucket.config.tracing import TracingSettings
 from rucket.model.encoding.bind_address import BindAddress, parse_bind_address, parse_host
+from rucket.model.encoding.client_address import is_loopback_name
 from rucket.model.names import REGION_NAME
 from rucket.service.context import DEFAULT_API_BEHAVIOR, ApiBehavior, ConfiguredUser
 from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX
+from rucket.validation.weak_secrets import is_weak_secret
 
 ENVIRONMENT_PREFIX: Final = "RUCKET__"
 ENVIRONMENT_DELIMITER: Final = "__"
 
 DEFAULT_ACCESS_KEY_ID: Final = "rucket"
-DEFAULT_SECRET_ACCESS_KEY: Final = "rucket123"  # noqa: S105 -- documented; loopback only
 
 ROOT_USER_NAME: Final = "root"
 
-SECRET_LENGTH_MIN: Final = 8
 SECRET_LENGTH_MAX: Final = 128
 
 GATEWAY_DRAIN_SHARE: Final = 0.6
@@ -145,10 +145,10 @@ def _access_key_id(text: str) -> str:
 
 
 def _secret(secret: SecretStr) -> SecretStr:
-    if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
+    if not 1 <= len(secret) <= SECRET_LENGTH_MAX:
         raise ValueError(
-            f"the secret has {len(secret)} characters, but must be between {SECRET_LENGTH_MIN} "
-            f"and {SECRET_LENGTH_MAX} characters long"
+            f"the secret has {len(secret)} characters, but must be between 1 and "
+            f"{SECRET_LENGTH_MAX} characters long"
         )
     if _SECRET.fullmatch(secret.get_secret_value()) is None:
         raise ValueError(
@@ -189,8 +189,7 @@ class ServerSettings(Section):
     uses the remaining settings for its HTTP server, its `ServiceSettings` and its `UploadMemory`.
 
     Attributes:
-        bind: host and port for the S3 and admin APIs. To use an address other than loopback, you
-            must set your own `auth.secret_key`.
+        bind: host and port for the S3 and admin APIs.
         workers: number of gateway processes. Default: one for each core that the container may use,
             and at most one for each 256 MiB of its memory beyond the first 192 MiB.
         profile: ``minio`` changes the defaults of other settings to suit
@@ -403,8 +402,8 @@ class UserSettings(Section):
     Attributes:
         name: user name, with 1 to 64 characters from ``A-Z a-z 0-9 _ + = , . @ -``
         access_key: access key, with 3 to 128 characters from ``A-Z a-z 0-9 _ . -``
-        secret_key: secret key, with 8 to 128 printable ASCII characters and no leading or trailing
-            space.
+        secret_key: secret key, with up to 128 printable ASCII characters and no leading or trailing
+            space. A secret with fewer than 8 characters is weak (see `auth.allow_weak_keys`).
         canonical_id: canonical ID for ACLs, as 64 hexadecimal digits. Default: derived from the
             name.
         display_name: display name in S3 responses. Default: the user name.
@@ -435,7 +434,12 @@ class AuthSettings(Section):
 
     Attributes:
         access_key: access key of the root user, who may use the whole admin API.
-        secret_key: secret key of the root user.
+        secret_key: secret key of the root user. Default: a generated secret, which
+            ``rucket credentials`` prints. Regions must set this value.
+        allow_weak_keys: accept weak keys from any client, although anyone can guess them. A key in
+            ``[auth]`` is weak if its secret has fewer than 8 characters or is a publicly known
+            default. Otherwise, a weak key works only for requests from loopback that no proxy has
+            forwarded.
         users: additional users.
         issuers: OpenID Connect issuers whose tokens can be exchanged for temporary credentials.
         sealing_key: key that encrypts stored secrets, as 64 hexadecimal digits. Default: a key file
@@ -443,11 +447,15 @@ class AuthSettings(Section):
     """
 
     access_key: Annotated[str, AfterValidator(_access_key_id)] = DEFAULT_ACCESS_KEY_ID
-    secret_key: Annotated[SecretStr, AfterValidator(_secret)] = SecretStr(DEFAULT_SECRET_ACCESS_KEY)
+    secret_key: Annotated[SecretStr, AfterValidator(_secret)] = Field(
+        default=SecretStr(""), validate_default=False
+    )
+    allow_weak_keys: bool = False
     users: tuple[UserSettings, ...] = ()
     issuers: tuple[IssuerSettings, ...] = ()
     sealing_key: Annotated[SecretStr, AfterValidator(_sealing_key)] | None = None
     _is_sealing_key_generated: bool = PrivateAttr(default=False)
+    _is_secret_generated: bool = PrivateAttr(default=False)
 
     @model_validator(mode="after")
     def _check_issuers(self) -> Self:
@@ -494,10 +502,18 @@ class AuthSettings(Section):
             None if self.sealing_key is None else bytes.fromhex(self.sealing_key.get_secret_value())
         )
 
+    def with_generated_secret(self, secret: str) -> Self:
+        """Returns settings with a generated root secret, unless the operator has set a secret."""
+        if self.has_configured_secret or not secret:
+            return self
+        settings = self.model_copy(update={"secret_key": SecretStr(secret)})
+        settings._is_secret_generated = True  # noqa: SLF001
+        return settings
+
     @property
-    def has_default_credentials(self) -> bool:
-        """Whether the root secret key is the publicly known default."""
-        return self.secret_key.get_secret_value() == DEFAULT_SECRET_ACCESS_KEY
+    def has_configured_secret(self) -> bool:
+        """Whether the operator has set `secret_key`. Otherwise, it is generated or still empty."""
+        return bool(self.secret_key) and not self._is_secret_generated
 
     def configured_users(self) -> tuple[ConfiguredUser, ...]:
         """Returns the configured users, starting with the root user."""
@@ -510,7 +526,12 @@ class AuthSettings(Section):
             secret_access_key=self.secret_key.get_secret_value(),
             is_root=True,
         )
-        return (root, *(user.to_user() for user in self.users))
+        users = (root, *(user.to_user() for user in self.users))
+        return tuple(replace(it, is_local_only=self._is_local_only(it)) for it in users)
+
+    def _is_local_only(self, user: ConfiguredUser) -> bool:
+        secret = user.secret_access_key
+        return bool(secret) and is_weak_secret(secret) and not self.allow_weak_keys
 
 
 class MetricsSettings(Section):
@@ -607,28 +628,32 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _check_exposure(self) -> Self:
         address = self.server.bind_address
-        if self.auth.has_default_credentials and not address.is_loopback:
-            raise ValueError(
-                f"server.bind is {address}, which is reachable from other machines, but "
-                "auth.secret_key is the publicly known default. Set auth.access_key and "
-                f"auth.secret_key ({ENVIRONMENT_PREFIX}AUTH__ACCESS_KEY, "
-                f"{ENVIRONMENT_PREFIX}AUTH__SECRET_KEY) or bind to 127.0.0.1"
-            )
+        if not address.is_loopback:
+            self._refuse_weak_keys(f"server.bind is {address}")
+        if url := self.unrecognized_proxy_url:
+            self._refuse_weak_keys(f"the public URL is {url}")
         if self.metrics.enabled and self.metrics_address.overlaps(address):
             raise ValueError(f"server.bind and metrics.port both use port {address.port}")
         return self
+
+    def _refuse_weak_keys(self, exposure: str) -> None:
+        for user in self.auth.configured_users():
+            if user.is_local_only:
+                name = "auth.secret_key" if user.is_root else f"the secret of user {user.name}"
+                raise ValueError(
+                    f"{exposure}, which is reachable from other machines, but {name} is short or "
+                    "publicly known. Choose another secret, such as the result of `openssl rand "
+                    "-hex 20`. To let anyone who guesses the secret use it, set "
+                    f"auth.allow_weak_keys ({ENVIRONMENT_PREFIX}AUTH__ALLOW_WEAK_KEYS=true)"
+                )
 
     @model_validator(mode="after")
     def _check_console(self) -> Self:
         if not self.console.enabled:
             return self
         address = self.console_address
-        if self.auth.has_default_credentials and not address.is_loopback:
-            raise ValueError(
-                f"console.bind is {address}, which is reachable from other machines, but "
-                "auth.secret_key is the publicly known default. Set auth.access_key and "
-                "auth.secret_key, or bind the console to 127.0.0.1"
-            )
+        if not address.is_loopback:
+            self._refuse_weak_keys(f"console.bind is {address}")
         used_addresses = {"server.bind": self.server.bind_address}
         if self.metrics.enabled:
             used_addresses["metrics.port"] = self.metrics_address
@@ -669,6 +694,13 @@ class Settings(BaseSettings):
                 f"machine.disks cannot be combined with {conflict}. Remove one setting"
             )
         return self
+
+    @property
+    def unrecognized_proxy_url(self) -> str:
+        """A public URL that reveals a proxy whose requests may look like local requests, if any."""
+        urls = [self.server.public_url, self.console.public_url if self.console.enabled else ""]
+        remote = (url for url in urls if url and not is_loopback_name(urlsplit(url).hostname or ""))
+        return "" if self.server.proxy_networks else next(remote, "")
 
     @property
     def is_one_machine(self) -> bool:

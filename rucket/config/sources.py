@@ -13,6 +13,7 @@ import os
 import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, get_args
@@ -22,9 +23,10 @@ from pydantic_settings import EnvSettingsSource
 from pydantic_settings.exceptions import SettingsError
 
 from rucket.config.declare import DOCUMENT_KEYS
+from rucket.config.root_key import with_existing_secret
 from rucket.config.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
 from rucket.config.text_files import parse_toml, read_text
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.validation.units import syntax_hint
 
 if TYPE_CHECKING:
@@ -67,6 +69,9 @@ def load_settings(
 ) -> Settings:
     """Loads and validates the server's settings.
 
+    If `auth.secret_key` is not set, it receives the generated secret of a single server or a
+    cluster. It stays empty if there is no such secret yet.
+
     Args:
         file: the file given on the command line, or None to search the default locations.
         flags: command line settings by section. A value of None means that the flag is absent.
@@ -90,11 +95,14 @@ def load_settings(
             _refuse_unknown(source, path)
         _merge(merged, source.values)
     try:
-        return Settings(**merged)
+        settings = Settings(**merged)
     except ValidationError as error:
         raise ConfigurationError(
             "; ".join(_describe(details, sources) for details in error.errors(include_url=False))
         ) from None
+    with suppress(OperatingError, OSError):  # A repair needs no key, and a start reports the error.
+        return with_existing_secret(settings)
+    return settings
 
 
 def find_settings_file() -> Path | None:

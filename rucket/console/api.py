@@ -21,6 +21,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from rucket.console.in_process import Stream
+from rucket.model.encoding.client_address import has_proxy_header
 from rucket.ports.asgi import CIPHER_SUITE, IS_RATE_LIMITED, TLS_VERSION
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.payload_hash import PayloadKind
@@ -255,6 +256,8 @@ class Api:
         encoded = [
             (name.encode(), text.encode("latin-1")) for name, text in request_headers.items()
         ]
+        if has_proxy_header(name.decode("latin-1") for name, _ in browser["headers"]):
+            encoded.append((b"via", b"1.1 proxy"))  # A weak key must not work through a proxy.
         scope: Scope = {
             "type": "http",
             "asgi": browser["asgi"],

@@ -18,6 +18,7 @@ from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
 from rucket.daemon.preflight import check_addresses, check_member_addresses, register_master_key
+from rucket.daemon.root_key import prepare_root_key, publish_generated_key
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
@@ -45,12 +46,14 @@ _log = get_logger(__name__)
 
 
 def run_server(
-    settings: Settings, on_ready: Callable[[], None], role_modules: Mapping[str, str] = ROLE_MODULES
+    settings: Settings,
+    on_ready: Callable[[Settings], None],
+    role_modules: Mapping[str, str] = ROLE_MODULES,
 ) -> ExitCode:
     """Runs a server in this process and its children until it receives a stop signal.
 
     Args:
-        on_ready: called once, when the server is ready.
+        on_ready: called once, when the server is ready, with settings that include the root key.
         role_modules: the module to run for each process role.
 
     Raises:
@@ -75,6 +78,7 @@ def run_server(
         # the format of the data directory unchanged.
         prepare_node_devices(settings.storage, member=member_of(settings))
         mark_takeover(settings.storage.data_dir)
+        settings = prepare_root_key(settings)
         register_master_key(settings)
         write_members(settings)
         if settings.is_one_machine:  # Earlier gateways died with the previous holder of the lock.
@@ -92,9 +96,10 @@ def run_server(
                 data_dir=str(settings.storage.data_dir),
                 workers=settings.server.workers,
             )
-            on_ready()
+            on_ready(settings)
 
         _repair_metadata(settings)
+        stack.enter_context(publish_generated_key(settings))
         while True:
             _prepare_index_directory(settings.storage.directory.index)
             supervisor = Supervisor(

@@ -4,7 +4,8 @@ Every disk has the whole record, so any of them may be missing. A disk that repl
 gets the next generation. The old disk keeps its record, which identifies it as a source of blobs.
 
 Format 2 is written only for a store that earlier releases cannot run, because it has grown, has
-more than 16 disks, or has a reinstated disk. Those releases ignore the field ``progress``.
+more than 16 disks, or has a reinstated disk. Those releases ignore the fields ``progress`` and
+``root_secret``.
 """
 
 from __future__ import annotations
@@ -73,6 +74,7 @@ class Store:
         grown: the layout, if disks were added after the store was created.
         recoveries: the number of commands that the store had after each recovery, if known. A disk
             whose record lacks a recovery may have writes that this recovery gave up.
+        root_secret: the generated root secret of a converted server. Otherwise empty.
     """
 
     store_id: str
@@ -83,6 +85,7 @@ class Store:
     is_converting: bool = False
     grown: MachineLayout | None = None
     recoveries: tuple[int, ...] = ()
+    root_secret: str = field(default="", repr=False)
 
     @property
     def layout(self) -> MachineLayout:
@@ -150,6 +153,8 @@ def _encode(record: DiskRecord) -> dict[str, object]:
             "recoveries": store.recoveries,
         },
     }
+    if store.root_secret:
+        fields["root_secret"] = store.root_secret
     if store.grown is not None:
         fields["layout"] = {
             "nodes": list(store.grown.nodes.values()),
@@ -173,6 +178,7 @@ def _decode(fields: Any) -> DiskRecord:
     grown = _decode_layout(fields["layout"], len(disks)) if "layout" in fields else None
     changes = {"disks": disks, "is_converting": bool(progress["is_converting"]), "grown": grown}
     changes["recoveries"] = tuple(map(int, fields.get("progress", {}).get("recoveries", ())))
+    changes["root_secret"] = str(fields.get("root_secret", ""))
     return DiskRecord(number, Store(**{**fields["store"], **changes}))
 
 

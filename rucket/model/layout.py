@@ -146,7 +146,7 @@ METRICS: Final = Layout(
 )
 BACKUP_SCRATCH: Final = Layout(rf"LOCK|rows\.db{_SQLITE_SUFFIX}|{CHECKPOINT_DIRECTORY.files}")
 _RUN: Final = Layout(
-    _replaceable(r"node\.sock|jobs|repair|absent|peers|peer-space"),
+    _replaceable(r"node\.sock|client\.json|jobs|repair|absent|peers|peer-space"),
     {"leases": WATERMARKS, "devices": DEVICE_FLAGS, "metrics": METRICS, "backup": BACKUP_SCRATCH},
 )
 DATA_DIRECTORY: Final = Layout(
@@ -156,7 +156,7 @@ DATA_DIRECTORY: Final = Layout(
         f"wal-repaired|consensus-(?:damaged|left)-{_hex(8)}": LOG,
         "wal-replaced": REPLACED_LOGS,
         f"moving-out|(?:damaged|forgotten|embedded|rolled-back)-{_hex(8)}": METADATA,
-        "keys": Layout(_replaceable(KEYS.files)),
+        "keys": Layout(_replaceable(KEYS.files) + r"|root\.secret"),
         "blobs": DEVICE,
         "quarantine": _QUARANTINE,
         "state": _STATE,
@@ -170,6 +170,10 @@ MACHINE_DISK: Final = Layout(
     _replaceable(r"machine\.json") + "|replace",
     {r"node_data(?:\.new)?": DATA_DIRECTORY, "blobs_[1-9][0-9]?_[1-9][0-9]{0,5}": DEVICE},
 )
+
+# --- The user's state directory
+
+SERVER_POINTERS: Final = Layout(_hex(32))
 
 # --- Backups
 

@@ -43,7 +43,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredUser:
-    """A user defined in the configuration file, including the root user."""
+    """A user defined in the configuration file, including the root user.
+
+    Attributes:
+        is_local_only: Whether the key works only for direct requests from loopback.
+    """
 
     name: str
     canonical_id: str
@@ -52,6 +56,7 @@ class ConfiguredUser:
     access_key_id: str
     secret_access_key: str = field(repr=False)
     is_root: bool = False
+    is_local_only: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -499,7 +499,9 @@ class S3Application:
         context = self._context
 
         def reauthenticate() -> Requester:
-            signed = SignedRequest("PUT", exchange.raw_path, exchange.raw_query, exchange.headers)
+            signed = SignedRequest(
+                "PUT", exchange.raw_path, exchange.raw_query, exchange.headers, exchange.remote
+            )
             return authenticate(
                 context, signed, exchange.received_ms, exchange.host_bucket
             ).requester
@@ -527,7 +529,9 @@ class S3Application:
             # Browsers do not sign a preflight request, even for a presigned URL.
             signed = SignedRequest(method, exchange.raw_path, b"", {})
         else:
-            signed = SignedRequest(method, exchange.raw_path, exchange.raw_query, headers)
+            signed = SignedRequest(
+                method, exchange.raw_path, exchange.raw_query, headers, exchange.remote
+            )
         epoch = 0
         if method not in _METHODS_WITHOUT_BODY:
             epoch = put_guard.epoch if put_guard else context.index.read(authorization_epoch)
@@ -704,7 +708,9 @@ class S3Application:
         """Serves the admin API, which has its own error format."""
         admin.require_network(exchange.remote, self._context.settings.admin_networks)
         headers = exchange.headers
-        signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
+        signed = SignedRequest(
+            exchange.method, exchange.raw_path, exchange.raw_query, headers, exchange.remote
+        )
 
         def authorize() -> SigningContext | None:
             authenticated = authenticate(self._context, signed, exchange.received_ms)
@@ -748,7 +754,9 @@ class S3Application:
             raise MethodNotAllowed  # The query repeats Action with different values.
         reject_unsupported_action(form.get("Action", ""))
         headers = exchange.headers
-        signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
+        signed = SignedRequest(
+            exchange.method, exchange.raw_path, exchange.raw_query, headers, exchange.remote
+        )
         digest = hashlib.sha256(document).hexdigest()
         authenticated = authenticate_iam_request(
             self._context, signed, digest, exchange.received_ms

@@ -231,7 +231,7 @@ class ImmediateReads:
                 barriers = None
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
-        signed = SignedRequest(method, raw_path, raw_query, fields)
+        signed = SignedRequest(method, raw_path, raw_query, fields, peer.remote)
         request = _Request(signed, resolved, key, peer, started_s, clock.wall_ms())
         if barriers is None:
             return self._serve(request, date_line, write, None, entry)

@@ -103,7 +103,11 @@ class ContendedAdmission:
         if exchange.is_for_website:
             return ANONYMOUS, ""
         signed = SignedRequest(
-            exchange.method, exchange.raw_path, exchange.raw_query, exchange.headers
+            exchange.method,
+            exchange.raw_path,
+            exchange.raw_query,
+            exchange.headers,
+            exchange.remote,
         )
         try:
             if iam_document is not None:

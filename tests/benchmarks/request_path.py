@@ -40,7 +40,7 @@ from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 from tests.unit.in_process_client import Transfer
 
-CREDENTIALS = SigningCredentials("rucket", "rucket123")
+CREDENTIALS = SigningCredentials("rucket", "secret-of-the-benchmark")
 HOST = "127.0.0.1:9000"
 PEER = Peer("127.0.0.1:50000", "http", "", "")
 MESSAGE_SIZE_BYTES = 64 * 1024
@@ -221,7 +221,8 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
     Yields:
         A client, the gateway, and the node's index.
     """
-    settings = load_settings(None, {"storage": {"data_dir": str(data_dir)}})
+    auth = {"secret_key": CREDENTIALS.secret_access_key}
+    settings = load_settings(None, {"storage": {"data_dir": str(data_dir)}, "auth": auth})
     prepare_node_devices(settings.storage)
     row_stamps = RowVersions(bytearray(SIZE_BYTES))
     node = build_node(settings, row_stamps)

@@ -35,7 +35,7 @@ def test_the_metrics_make_way_for_a_console_on_minios_port():
 @pytest.mark.parametrize(
     ("console", "message"),
     [
-        ({"bind": "0.0.0.0:9080"}, "publicly known default"),
+        ({"bind": "0.0.0.0:9080"}, "short or publicly known"),
         ({"bind": "127.0.0.1:9000"}, "console.bind and server.bind"),
         ({"public_url": "example.com/console"}, "expected a URL"),
         ({"public_url": "https://example.com/a/../b"}, "expected a URL"),
@@ -46,7 +46,9 @@ def test_the_metrics_make_way_for_a_console_on_minios_port():
 )
 def test_unusable_settings_are_refused(console, message):
     with pytest.raises(ValidationError, match=message):
-        Settings(console={"enabled": True, **console}, auth={"issuers": [ISSUER]})
+        Settings(
+            console={"enabled": True, **console}, auth={"issuers": [ISSUER], "secret_key": "test"}
+        )
 
 
 @pytest.mark.parametrize(

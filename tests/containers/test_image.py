@@ -87,13 +87,13 @@ def test_its_bytecode_is_used(rucket: RucketContainer) -> None:
     assert _output(rucket, "python3", "-c", program).strip() == "[]"
 
 
-def test_the_default_credentials_are_refused(image: str) -> None:
+def test_published_credentials_are_refused(image: str) -> None:
     """It listens to everybody, so it doesn't start with what everybody knows, and says so."""
     with pytest.raises(NodeStartFailed) as failed:
         RucketContainer(image, access_key_id="rucket", secret_access_key="rucket123").start()
 
     assert failed.value.exit_code == 2
-    assert "RUCKET__AUTH__SECRET_KEY" in "\n".join(failed.value.log_tail)
+    assert "RUCKET__AUTH__ALLOW_WEAK_KEYS" in "\n".join(failed.value.log_tail)
 
 
 @pytest.mark.parametrize(

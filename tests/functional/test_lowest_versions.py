@@ -60,7 +60,11 @@ def test_a_server_with_the_lowest_versions_stores_an_object(
     s3.put_object(Bucket="lowest", Key="object", Body=body, ChecksumAlgorithm="CRC64NVME")
     made = subprocess.run(
         [*command, "admin", "user", "create", "carol", "-e", server.endpoint],
-        env={**os.environ, "RUCKET__AUTH__SECRET_KEY": ROOT.secret_key},
+        env={
+            **os.environ,
+            "AWS_ACCESS_KEY_ID": ROOT.access_key,
+            "AWS_SECRET_ACCESS_KEY": ROOT.secret_key,
+        },
         capture_output=True,
         text=True,
         check=False,

@@ -12,6 +12,7 @@ from __future__ import annotations
 import functools
 import importlib
 import inspect
+import os
 import pkgutil
 from typing import TYPE_CHECKING
 
@@ -24,11 +25,20 @@ if TYPE_CHECKING:
 
 _LOADER = "tests.support.forked_rucket:load"
 
+ROOT_KEY = ("rucket", "root-secret-of-the-test-servers")
+
 
 def run_rucket(
     *arguments: str, environment: Mapping[str, str] | None = None, cwd: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Runs a command to its end; `environment` is added to the test's own."""
+    """Runs a command to its end; `environment` is added to the test's own.
+
+    An admin command that finds no other key signs with `ROOT_KEY`.
+    """
+    names = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
+    has_key = not {*os.environ, *(environment or ())}.isdisjoint(names)
+    if arguments[:1] in {("admin",), ("cluster",), ("geo",)} and not has_key:
+        environment = {**dict(zip(names, ROOT_KEY, strict=True)), **(environment or {})}
     return run_forked(_LOADER, ["rucket", *arguments], environment=environment, cwd=cwd)
 
 

@@ -27,7 +27,7 @@ from typing import Self
 
 import psutil
 
-from tests.support.forked_rucket import ForkedRucket
+from tests.support.forked_rucket import ROOT_KEY, ForkedRucket
 from tests.support.toml_text import Toml, to_toml
 
 LOOPBACK = "127.0.0.1"
@@ -54,7 +54,7 @@ class Credentials:
     secret_key: str
 
 
-ROOT = Credentials("root", "rucket", "rucket123")
+ROOT = Credentials("root", *ROOT_KEY)
 ALICE = Credentials("alice", "ALICEACCESSKEY0001", "alice-secret-key-of-forty-characters-000")
 BOB = Credentials("bob", "BOBACCESSKEY000001", "bob-secret-key-of-forty-characters-00000")
 

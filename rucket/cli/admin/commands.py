@@ -25,8 +25,8 @@ from rucket.cli.command_group import command_group
 _EPILOG: Final = """These commands need the credentials of the root user, or of a user or role whose
 policies allow the corresponding admin actions. If you pass --config FILE, the root user's
 credentials are read from the server's configuration file. Otherwise, the credentials are read from
-RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY, or from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If
-none of these is set, the default credentials are used for a server on this machine.
+RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY, from this machine's settings, from your running server with
+a generated root key, or from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in that order.
 
 \b
   rucket admin user create alice --display-name "Alice"

@@ -149,7 +149,7 @@ class Node(Child):
             metrics = addresses.metrics[self.name]
             own = node_settings(settings, store, plan, addresses.peers, metrics)
 
-            def offer_store() -> None:
+            def offer_store(_: Settings) -> None:
                 address = str(addresses.peers[self.name])
                 self._board.offer_store(self.name, describe_store(own.storage, address, now))
                 notify_ready()

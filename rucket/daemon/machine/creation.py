@@ -16,6 +16,7 @@ from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.machine_disks import format_paths
 from rucket.datadir.machine_records import KnownDisk, Store
 from rucket.datadir.remembered_mounts import refuse_forgotten_mounts
+from rucket.datadir.root_secret import read_root_secret
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import is_container_layer
 from rucket.model.errors import DataDirectoryError
@@ -77,6 +78,7 @@ def plan_store(
     if is_converted and settings.auth.sealing_key is None:
         with suppress(FileNotFoundError):
             sealing_key = server.read_sealing_key()
+    keeps_root_key = is_converted and not settings.auth.has_configured_secret
     return Store(
         random.token_bytes(8).hex(),
         random.token_bytes(32).hex(),
@@ -84,6 +86,7 @@ def plan_store(
         is_converted,
         sealing_key.hex(),
         is_converting=is_converted,
+        root_secret=read_root_secret(paths[0]) if keeps_root_key else "",
     )
 
 

@@ -14,6 +14,7 @@ from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates 
 from rucket.cluster.placement import FragmentsPer
 from rucket.config.cluster import ClusterSettings
 from rucket.config.default_sizes import MemoryShare, default_workers
+from rucket.config.root_key import machine_secret
 from rucket.config.storage import DeviceSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_records import DATA_NAME
@@ -163,11 +164,12 @@ def node_settings(
     )
     storage = {"data_dir": plan.data_dir, "devices": devices, "old_devices": old}
     workers = worker_count(settings, store, plan.name)
+    auth = settings.auth.with_generated_secret(machine_secret(store))
     return settings.model_copy(
         update={
             "server": settings.server.for_node(workers, memory_share(settings, store)),
             "storage": settings.storage.model_copy(update=storage),
-            "auth": settings.auth.with_generated_sealing_key(store.sealing_key),
+            "auth": auth.with_generated_sealing_key(store.sealing_key),
             "metrics": settings.metrics.model_copy(
                 update={"bind": metrics.host, "port": metrics.port}
             ),

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from rucket.config.root_key import machine_secret, with_generated_secret
 from rucket.daemon.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
@@ -51,7 +52,7 @@ if TYPE_CHECKING:
 _log = get_logger(__name__)
 
 
-def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
+def run_machine(settings: Settings, on_ready: Callable[[Settings], None]) -> ExitCode:
     """Runs the nodes on `machine.disks` until this process receives a stop signal.
 
     Raises:
@@ -103,7 +104,7 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
                 fragments=str(layout.profile),
                 nodes=len(layout.nodes),
             )
-            on_ready()
+            on_ready(with_generated_secret(settings, machine_secret(store)))
 
         return MachineSupervisor(settings, clock, survey, disks, addresses, announce).run()
 

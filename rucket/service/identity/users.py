@@ -52,11 +52,13 @@ class Credentials:
 
     Attributes:
         expires_ms: The time from which the credentials are refused, or 0 if they do not expire.
+        is_local_only: See `ConfiguredUser`. A session inherits this from the key that started it.
     """
 
     requester: Requester
     secret_access_key: str = field(repr=False)
     expires_ms: int = 0
+    is_local_only: bool = False
 
 
 def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials | None:
@@ -172,8 +174,11 @@ def has_owner(settings: ServiceSettings, snapshot: Snapshot, key: ServiceKey) ->
 def _configured_credentials(settings: ServiceSettings) -> dict[str, Credentials]:
     """Returns the configured credentials by access key ID. For duplicates, the first user wins."""
     return {
-        user.access_key_id: Credentials(_configured_requester(user), user.secret_access_key)
+        user.access_key_id: Credentials(
+            _configured_requester(user), user.secret_access_key, is_local_only=user.is_local_only
+        )
         for user in reversed(settings.users)
+        if user.secret_access_key  # The root user of a scratch store has no key.
     }
 
 

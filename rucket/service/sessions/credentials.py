@@ -18,7 +18,7 @@ from rucket.service.sessions.monitoring_tokens import (
 )
 from rucket.service.sessions.revocation import are_all_revoked_since, is_key_revoked, is_revoked
 from rucket.service.sessions.session_requesters import session_requester
-from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, key_id_of, open_token
+from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin, key_id_of, open_token
 from rucket.state.credentials.session_kinds import SESSION_KEY
 
 if TYPE_CHECKING:
@@ -77,10 +77,18 @@ def resolve_session(
         with context.index.snapshot() as snapshot:
             states = in_earlier_states(context, snapshot, find_earlier)
         requester = with_earlier(requester, ((each, hlc) for (each, _), hlc in states))
-        opened.credentials = Credentials(requester, opened.secret_access_key, expires_ms=expires_ms)
+        opened.credentials = Credentials(
+            requester, opened.secret_access_key, expires_ms, _is_local_only(context, opened.claims)
+        )
     if now_ms >= opened.credentials.expires_ms:
         raise ExpiredToken
     return opened.credentials, opened.claims
+
+
+def _is_local_only(context: ServiceContext, claims: SessionClaims) -> bool:
+    origin = claims.origin
+    key = find_credentials(context, origin.access_key_id) if isinstance(origin, KeyOrigin) else None
+    return key is not None and key.is_local_only
 
 
 def _open(sealing_key: bytes, access_key_id: str, token: str, snapshot: Snapshot) -> _OpenedToken:

@@ -29,7 +29,6 @@ from rucket.service.identity.key_use import record_authenticated
 from rucket.service.minio import payload_encryption
 from rucket.service.minio.key_derivation_queue import KeyDerivationQueue
 from rucket.service.node_versions import await_startup_version
-from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.admin.api import BODY_SIZE_BYTES_MAX
 from rucket.wire.admin.documents import JSON
 from rucket.wire.http.request_target import parse_query
@@ -47,6 +46,7 @@ from rucket.wire.minio.call import AdminCall
 from rucket.wire.minio.configuration import REFUSED_ROUTES
 from rucket.wire.minio.errors import MinioError, error_response
 from rucket.wire.minio.unsupported import unsupported_error
+from rucket.wire.s3.authentication import client_credentials
 from rucket.wire.s3.protocol.body import NO_BODY, read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.sigv4 import header_auth
@@ -195,10 +195,12 @@ def authenticate(context: GatewayContext, exchange: Exchange) -> Signer:
         raise AccessDenied("Sign the request with Signature Version 4 in the Authorization header.")
     now_ms = exchange.received_ms
     request = SignedRequest(
-        exchange.method, exchange.raw_path, exchange.raw_query, exchange.headers
+        exchange.method, exchange.raw_path, exchange.raw_query, exchange.headers, exchange.remote
     )
     parsed = header_auth.parse(request, signing_regions(context.settings))
-    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
+    credentials = client_credentials(
+        context, request, parsed.access_key_id, parsed.security_token, now_ms
+    )
     secret = credentials.secret_access_key
     try:
         signing_context = header_auth.verify(request, parsed, secret, now_ms)

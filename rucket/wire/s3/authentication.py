@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.client_address import is_direct_from_loopback
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
 from rucket.policy.requester import ANONYMOUS, Requester
 from rucket.service.context import signing_regions
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.service.context import ServiceContext
+    from rucket.service.identity.users import Credentials
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 
@@ -72,8 +74,8 @@ def authenticate(
     parsed = version_4.parse(request, signing_regions(context.settings))
     if parsed is None:
         return Authenticated(ANONYMOUS, _context_without_signature(request.headers), "")
-    credentials = resolve_credentials(
-        context, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
+    credentials = client_credentials(
+        context, request, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
     )
     try:
         signing_context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
@@ -99,10 +101,35 @@ def authenticate_iam_request(
         return Authenticated(ANONYMOUS, None, "")
     regions = signing_regions(context.settings)
     parsed = header_auth.parse(request, regions, IAM_SERVICES, body_sha256)
-    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
+    credentials = client_credentials(
+        context, request, parsed.access_key_id, parsed.security_token, now_ms
+    )
     signing_context = header_auth.verify(request, parsed, credentials.secret_access_key, now_ms)
     record_authenticated(context, credentials.requester, parsed.access_key_id, parsed.scope.service)
     return Authenticated(credentials.requester, signing_context, parsed.access_key_id)
+
+
+def client_credentials(
+    context: ServiceContext,
+    request: SignedRequest,
+    access_key_id: str,
+    token: str | None,
+    now_ms: int,
+) -> Credentials:
+    """Returns the credentials with which the signature of a client's request must be verified.
+
+    Raises:
+        AccessDenied: the key is weak, and the request may come from another machine.
+        InvalidAccessKeyId, InvalidToken, ExpiredToken: see `authenticate`.
+    """
+    credentials = resolve_credentials(context, access_key_id, token, now_ms)
+    if credentials.is_local_only and not is_direct_from_loopback(request.remote, request.headers):
+        raise AccessDenied(
+            "This key has a short or publicly known secret, so it works only for requests from "
+            "loopback that no proxy has forwarded. Give the server another secret key, or set "
+            "auth.allow_weak_keys (RUCKET__AUTH__ALLOW_WEAK_KEYS=true)."
+        )
+    return credentials
 
 
 def _authenticate_by_version_2(
@@ -111,8 +138,8 @@ def _authenticate_by_version_2(
     parsed = version_2.parse(request)
     if not parsed.is_url and (unsigned := headers_from_query(request.raw_query)):
         raise headers_not_signed(unsigned)
-    credentials = resolve_credentials(
-        context, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
+    credentials = client_credentials(
+        context, request, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
     )
     version_2.verify(request, parsed, credentials.secret_access_key, host_bucket, now_ms)
     signing_context = _context_without_signature(request.headers)

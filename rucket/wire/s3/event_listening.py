@@ -167,7 +167,9 @@ class _Stream:
     def _reauthenticate(self) -> S3Request:
         """Returns the request with the current time and the requester's current policies."""
         exchange, now_ms = self._exchange, self._context.clock.wall_ms()
-        signed = SignedRequest("GET", exchange.raw_path, exchange.raw_query, exchange.headers)
+        signed = SignedRequest(
+            "GET", exchange.raw_path, exchange.raw_query, exchange.headers, exchange.remote
+        )
         requester = authenticate(
             self._context, signed, exchange.received_ms, exchange.host_bucket, now_ms
         ).requester

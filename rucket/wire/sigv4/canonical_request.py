@@ -53,12 +53,14 @@ class SignedRequest(msgspec.Struct, frozen=True):
         raw_path: the percent-encoded path from the request line, without the query.
         raw_query: the query from the request line, without the question mark.
         headers: the latin-1 values by lowercase name. Repeated headers are joined with ``,``.
+        remote: the host and port of the client that sent the request, which are not signed.
     """
 
     method: str
     raw_path: bytes
     raw_query: bytes
     headers: Mapping[str, str]
+    remote: str = ""
 
 
 def canonical_uri(raw_path: bytes) -> str:

@@ -121,7 +121,12 @@ def test_help_says_where_settings_live(command_line: CommandLine) -> None:
     """The file, the environment, the defaults."""
     help_text = command_line.run("serve", "--help").output
 
-    for word in ("rucket.toml", "/etc/rucket/rucket.toml", "RUCKET__SERVER__BIND", "rucket123"):
+    for word in (
+        "rucket.toml",
+        "/etc/rucket/rucket.toml",
+        "RUCKET__SERVER__BIND",
+        "auth.secret_key",
+    ):
         assert word in help_text
 
 
@@ -137,7 +142,6 @@ def test_an_unknown_command_is_a_usage_error(command_line: CommandLine) -> None:
     ("arguments", "message"),
     [
         (["-b", "nonsense"], "server.bind: 'nonsense' is not a valid HOST:PORT address"),
-        (["-b", "0.0.0.0:9000"], "Set auth.access_key and auth.secret_key"),
         (["-c", "missing.toml"], "missing.toml can't be read"),
         (["--peers", "a,b"], "cluster.peers[0]: the peer 'a' must have the form NAME=HOST:PORT"),
         (["--peers", "a=127.0.0.1:1,b=127.0.0.1:9"], "`peers` lists 2 nodes"),

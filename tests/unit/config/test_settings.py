@@ -57,11 +57,11 @@ def test_metrics_have_the_port_next_to_s3(s3_port: int, port: int) -> None:
 
 
 @pytest.mark.parametrize("bind", ["0.0.0.0:9000", "[::]:9000", "10.0.0.1:9000"])
-def test_default_credentials_stay_on_this_machine(bind: str) -> None:
-    """Everybody knows the default secret: it isn't enough to have changed the access key."""
-    message = refusal(server={"bind": bind}, auth={"access_key": "mine"})
+def test_published_credentials_stay_on_this_machine(bind: str) -> None:
+    """Changing only the access key is not enough."""
+    auth = {"access_key": "mine", "secret_key": "rucket123"}
 
-    assert "Set auth.access_key and auth.secret_key" in message
+    assert "auth.secret_key is short or publicly known" in refusal(server={"bind": bind}, auth=auth)
     assert settings(server={"bind": bind}, auth=OWN).server.bind == bind
 
 
@@ -81,7 +81,8 @@ def test_default_credentials_stay_on_this_machine(bind: str) -> None:
         ("server", {"tls_cert": "cert.pem"}, "tls_key is missing"),
         ("server", {"tls_key": "key.pem"}, "tls_cert is missing"),
         ("metrics", {"port": 9000}, "both use port 9000"),
-        ("auth", {"secret_key": "seven77"}, "must be between 8 and 128"),
+        ("auth", {"secret_key": ""}, "must be between 1 and 128"),
+        ("auth", {"secret_key": "s" * 129}, "must be between 1 and 128"),
         ("auth", {"secret_key": " begins-blank"}, "without a leading or trailing space"),
         ("auth", {"secret_key": "ends-blank "}, "without a leading or trailing space"),
         ("auth", {"secret_key": "schlüsselbund"}, "printable ASCII"),
@@ -143,5 +144,5 @@ def test_secrets_are_not_shown() -> None:
     for text in (repr(shown), str(shown), shown.model_dump_json()):
         assert "own-secret" not in text
         assert "abab" not in text
-    assert "seven77" not in refusal(auth={"secret_key": "seven77"})
+    assert "seven77" not in refusal(auth={"secret_key": "seven77 "})
     assert "a/b" not in refusal(auth={"access_key": "a/b"})

@@ -151,7 +151,7 @@ def test_a_file_that_is_named_must_be_there(tmp_path: Path) -> None:
 
 def test_secrets_are_not_repeated(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Neither from the file nor from the environment."""
-    file.write_text('[auth]\nsecret_key = "short"\nsealing_key = "hush-hush"')
+    file.write_text('[auth]\nsecret_key = "hush "\nsealing_key = "hush-hush"')
     monkeypatch.setenv("RUCKET__AUTH__USERS", '{"secret_key": "hush-hush"')
 
     assert "hush" not in refusal(file)
@@ -240,19 +240,26 @@ def test_a_secret_that_is_mounted_from_a_file_may_end_with_a_line(
             ),
         ),
         ('a = 1\n[server]\nbind = "x"', {}, "{file}, line 1: there is no setting a"),
-        ('[server]\nbind = "0.0.0.0:1"', {}, "{file}, line 2: server.bind is 0.0.0.0:1"),
+        (
+            '[server]\nbind = "0.0.0.0:1"\n[auth]\nsecret_key = "test"',
+            {},
+            "{file}, line 2 and {file}, line 4: server.bind is 0.0.0.0:1",
+        ),
         (
             "",
-            {"SERVER__BIND": "0.0.0.0:1"},
-            "the environment variable RUCKET__SERVER__BIND: server.bind is 0.0.0.0:1",
+            {"SERVER__BIND": "0.0.0.0:1", "AUTH__SECRET_KEY": "test"},
+            (
+                "the environment variable RUCKET__SERVER__BIND and the environment variable "
+                "RUCKET__AUTH__SECRET_KEY: server.bind is 0.0.0.0:1"
+            ),
         ),
         (
             (
                 '[[auth.users]]\nname = "a"\naccess_key = "abc"\nsecret_key = """\n12345678"""\n\n'
-                '[[auth.users]]\nname = "b"\naccess_key = "abd"\nsecret_key = "short"'
+                '[[auth.users]]\nname = "b"\naccess_key = "abd"\nsecret_key = ""'
             ),
             {},
-            "{file}, line 10: auth.users[1].secret_key: the secret has 5 characters",
+            "{file}, line 10: auth.users[1].secret_key: the secret has 0 characters",
         ),
         (
             "",

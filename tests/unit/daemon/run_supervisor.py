@@ -16,7 +16,7 @@ def main() -> int:
     settings = load_settings(Path(sys.argv[1]), {})
     try:
         return run_server(
-            settings, lambda: _handshake(settings.storage.data_dir.parent), ROLE_MODULES
+            settings, lambda _: _handshake(settings.storage.data_dir.parent), ROLE_MODULES
         )
     except RucketError as error:
         sys.stderr.write(f"{type(error).__name__}: {error}\n")

@@ -23,8 +23,9 @@ from rucket.model.errors import (
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
-from rucket.service.sessions.credentials import resolve_credentials
+from rucket.wire.s3.authentication import client_credentials
 from rucket.wire.sigv2.signature import sign as sign_by_version_2
+from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credential, sign, signing_key
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 
     from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
+    from rucket.wire.s3.protocol.operation import S3Request
 
 _POLICY = "policy"
 _SIGNATURE_FIELDS = frozenset(
@@ -48,7 +50,9 @@ _NON_JSON_ESCAPES = {"$": "$", "v": r"\u000b"}
 """The escape sequences that S3 accepts in POST policies in addition to JSON's."""
 
 
-def authenticate_form(context: ServiceContext, fields: Mapping[str, str]) -> Requester:
+def authenticate_form(
+    context: ServiceContext, request: S3Request, fields: Mapping[str, str]
+) -> Requester:
     """Returns the requester who signed a form's policy. A form without a policy is anonymous.
 
     Raises:
@@ -78,7 +82,8 @@ def authenticate_form(context: ServiceContext, fields: Mapping[str, str]) -> Req
         access_key_id = scope.access_key_id
     # HTML templates often contain the field with an empty value when the key is permanent.
     token = fields.get("x-amz-security-token") or None
-    credentials = resolve_credentials(context, access_key_id, token, context.clock.wall_ms())
+    sender = SignedRequest(request.method, b"/", b"", request.headers, request.remote)
+    credentials = client_credentials(context, sender, access_key_id, token, context.clock.wall_ms())
     secret = credentials.secret_access_key
     if scope is None:
         expected = sign_by_version_2(secret, policy)

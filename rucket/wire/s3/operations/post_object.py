@@ -76,7 +76,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
             fields[name] = value.replace(_FILE_NAME, form.file_name)
     key = await resolve_key(context, request.bucket or "", check_object_key(fields["key"]))
     epoch = context.index.read(authorization_epoch)
-    requester = authenticate_form(context, fields)
+    requester = authenticate_form(context, request, fields)
     size_range = check_form_policy(
         fields,
         request.bucket or "",
@@ -99,7 +99,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
 
     async def renew() -> WritePlan:
         reauthenticated = msgspec.structs.replace(
-            form_request, requester=authenticate_form(context, fields)
+            form_request, requester=authenticate_form(context, request, fields)
         )
         current = await context.index.resolve(bucket_of, context, reauthenticated, "PostObject")
         renewed_metadata = new_metadata(

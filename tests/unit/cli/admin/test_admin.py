@@ -26,12 +26,19 @@ ALICE = {
 NEW_KEY = {"access_key_id": "ALICEKEY", "secret_access_key": "alices-secret"}
 
 
+@pytest.fixture(autouse=True)
+def root_key(command_line: CommandLine) -> None:
+    """Puts the root key into the variables with the lowest precedence."""
+    command_line.monkeypatch.setenv("AWS_ACCESS_KEY_ID", "rucket")
+    command_line.monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "root-secret")
+
+
 @pytest.fixture
 def server() -> Iterator[AdminServer]:
-    """A server whose root user has the documented default, and a few others."""
+    """A server with a root user and a few others."""
     with admin_server(
         {
-            "rucket": "rucket123",
+            "rucket": "root-secret",
             "ENVKEY": "env-secret",
             "AWSKEY": "aws-secret",
             "FILEKEY": "file-secret",
@@ -145,7 +152,7 @@ def test_access_keys_are_listed(command_line: CommandLine, server: AdminServer) 
 
 
 def test_who_signs(command_line: CommandLine, server: AdminServer, tmp_path: Path) -> None:
-    """The settings file that was named, else the environment, ours first, else the default."""
+    """The settings file that was named, else the environment, ours first."""
     server.answer = {"users": []}
     config = tmp_path / "server.toml"
     config.write_text(
@@ -176,9 +183,11 @@ def test_half_of_a_credential_is_an_error(command_line: CommandLine) -> None:
     assert "RUCKET_SECRET_KEY is not set" in ran.errors
 
 
-def test_the_default_is_not_sent_to_other_machines(command_line: CommandLine) -> None:
-    """Whoever answers there is not the server that it is meant for."""
-    ran = command_line.run("admin", "user", "list", "-e", "http://192.0.2.1:9000")
+def test_there_is_no_default_key(command_line: CommandLine) -> None:
+    command_line.monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    command_line.monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    with admin_server({"rucket": "rucket123"}) as server:
+        ran = command_line.run("admin", "user", "list", "-e", server.endpoint)
 
     assert ran.exit_code == 2
     assert "no access key" in ran.errors
@@ -239,7 +248,7 @@ def test_a_settings_file_says_which_certificate_to_trust(
     for directory in (shown, other):
         directory.mkdir()
         write_certificate(directory, "192.0.2.1")
-    with admin_server({"rucket": "rucket123"}, shown) as server:
+    with admin_server({"rucket": "root-secret"}, shown) as server:
         server.answer = {"users": []}
         config = tmp_path / "server.toml"
         ran = []
@@ -247,6 +256,7 @@ def test_a_settings_file_says_which_certificate_to_trust(
             config.write_text(
                 f'[server]\nbind = "{server.endpoint.removeprefix("https://")}"\n'
                 f'tls_cert = "{directory}/cert.pem"\ntls_key = "{directory}/key.pem"\n'
+                '[auth]\nsecret_key = "root-secret"\n'
             )
             ran.append(command_line.run("admin", "user", "list", "-c", str(config)))
 
@@ -260,7 +270,7 @@ def test_an_authority_of_ones_own_counts_on_this_machine(
 ) -> None:
     """As everywhere: SSL_CERT_FILE names it, and who hasn't set it is told so."""
     write_certificate(tmp_path, "127.0.0.1")
-    with admin_server({"rucket": "rucket123"}, tmp_path) as server:
+    with admin_server({"rucket": "root-secret"}, tmp_path) as server:
         server.answer = {"users": []}
         without = command_line.run("admin", "user", "list", "-e", server.endpoint)
         command_line.monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))

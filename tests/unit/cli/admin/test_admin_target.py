@@ -91,7 +91,7 @@ def test_the_local_root_key_signs_only_for_the_local_server(
         for one in (server, other):
             command_line.run(*_LIST, "-e", one.endpoint)
 
-    assert (_signers(server), _signers(other)) == (["ROOTKEY"], ["rucket"])
+    assert (_signers(server), _signers(other)) == (["ROOTKEY"], [])
 
 
 @pytest.mark.parametrize("closed", ["file", "directory"])

@@ -15,8 +15,10 @@ FAILED = {**ERASED, "region": "us", "state": "failed", "version_count": 0, "reas
 
 
 @pytest.fixture
-def server():
-    with admin_server({"rucket": "rucket123"}) as server:
+def server(command_line):
+    command_line.monkeypatch.setenv("RUCKET_ACCESS_KEY", "rucket")
+    command_line.monkeypatch.setenv("RUCKET_SECRET_KEY", "root-secret")
+    with admin_server({"rucket": "root-secret"}) as server:
         yield server
 
 

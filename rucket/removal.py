@@ -25,7 +25,7 @@ from rucket.state.rows import garbage_since_hlc, reference_count
 from rucket.state.rules.abandoned_blobs import abandoned_at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
+    from collections.abc import Callable, Collection, Container, Iterable, Sequence
 
     from rucket.ports.blobs import BlobReader, Blobs, BlobSource, DeviceBlobStore
     from rucket.ports.disk import Disk, File
@@ -71,14 +71,19 @@ def remove(blobs: Blobs, permit: Permit) -> None:
             blobs.delete_local(blob_id)
 
 
-def permit_garbage(snapshot: Snapshot, blob_ids: Iterable[BlobId], horizon_hlc: int) -> Permit:
-    """Permits deleting the blobs that lost their last reference at or before `horizon_hlc`.
+def permit_garbage(
+    snapshot: Snapshot, blob_ids: Iterable[BlobId], horizon_hlc: int, pinned: Container[BlobId]
+) -> Permit:
+    """Permits deleting the unpinned blobs that lost their last reference by `horizon_hlc`.
 
-    This is safe because garbage is never referenced again, and no reader uses a snapshot that is
-    older than the horizon. The caller syncs the log before it calls `remove`.
+    This is safe because garbage is never referenced again, and a reader whose snapshot is older
+    than the horizon needs only `pinned` blobs. Both arguments must come from the same watermark
+    (`rucket.model.watermark`). The caller syncs the log before it calls `remove`.
     """
 
     def is_collectable(blob_id: BlobId) -> bool:
+        if blob_id in pinned:
+            return False
         row = snapshot.get(Table.GARBAGE, blob_id)
         if row is None or garbage_since_hlc(row) > horizon_hlc:
             return False

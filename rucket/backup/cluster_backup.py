@@ -33,6 +33,7 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.rotating_key import accepted_keys
+from rucket.model.watermark import Watermark
 from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
@@ -277,9 +278,9 @@ async def _hold_gc_watermark(
         while True:
             await context.tasks.sleep(_PUBLISH_INTERVAL_S)
             with suppress(StorageFullError, DeviceError):  # the published value still holds
-                watermark_file.publish(watermark_hlc)
+                watermark_file.publish(Watermark.at(watermark_hlc))
 
-    watermark_file.publish(watermark_hlc)
+    watermark_file.publish(Watermark.at(watermark_hlc))
     publish_task = context.tasks.spawn(publish_periodically(), "backup watermark")
     try:
         yield

@@ -1,14 +1,15 @@
 """The cluster-wide GC watermark, which protects data that a reader on any node may need.
 
-Each node reports the minimum of its processes' watermarks and its applied position. The garbage
-collector uses the minimum over all nodes.
+Each node combines its processes' watermarks with its applied position. The garbage collector uses
+the lowest timestamp of all nodes, and keeps the blobs that any node has pinned.
 
-Watermarks only rise, so the last watermark of an unreachable node remains valid. A single node must
-not stop garbage collection for the whole cluster, so a node is ignored in these cases:
+A watermark also covers future reads, so the last watermark of an unreachable node remains valid. A
+single node must not stop garbage collection for the whole cluster, so there are two exceptions:
 
-- The node is unreachable and has been marked out, or has been unreachable for too long.
-- The node is stalled and has no open reads (`rucket.service.open_readers`). Such a node reports
-  `NO_READERS`.
+- A node is ignored if it is unreachable and has been marked out, or has been unreachable for too
+  long.
+- A stalled node whose open reads have all pinned their blobs (`rucket.service.open_readers`)
+  reports the timestamp `NO_READERS`. Only its pinned blobs are kept.
 
 A read on an ignored node may fail. The read cannot return wrong data, because blob IDs are never
 reused.
@@ -21,6 +22,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceError
+from rucket.model.watermark import Watermark, combine_watermarks
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.ports.threads import Threads
 
 NO_READERS: Final = (1 << 63) - 1
-"""The watermark reported by a node that has no readers.
+"""The timestamp reported by a node on which no read depends on a snapshot.
 
 It is higher than any timestamp, so it never holds back garbage collection, even if the leader runs
 the previous release and treats it as an ordinary watermark.
@@ -43,13 +45,13 @@ _logger = logging.getLogger(__name__)
 
 
 def node_watermark(
-    index: IndexReader, lowest_watermark_hlc: Callable[[], int | None], threads: Threads
-) -> Callable[[], int]:
+    index: IndexReader, lowest_watermark: Callable[[], Watermark | None], threads: Threads
+) -> Callable[[], Watermark]:
     """Returns a blocking, thread-safe function that computes this node's watermark.
 
     Args:
         index: An index reader for exclusive use by the function.
-        lowest_watermark_hlc: Returns the lowest watermark of this node's processes
+        lowest_watermark: Returns the combined watermark of this node's processes
             (`rucket.store.watermark_files`).
     """
     lock = threads.lock()
@@ -58,40 +60,45 @@ def node_watermark(
         with index.snapshot() as snapshot:
             return applied_position(snapshot)[1]
 
-    def watermark_hlc() -> int:
+    def watermark() -> Watermark:
         with lock:
             # Read the index first. A reader that is missing from the watermarks starts later and
             # gets a newer snapshot.
             applied_hlc = read_applied_hlc()
-            lowest = lowest_watermark_hlc()
-            # Only the processes of a stalled node publish a watermark that is ahead of the index.
-            if lowest == applied_hlc + 1 and read_applied_hlc() == applied_hlc:
-                return NO_READERS
-        return applied_hlc if lowest is None else min(applied_hlc, lowest)
+            lowest = lowest_watermark()
+            if lowest is None:
+                return Watermark.at(applied_hlc)
+            # Only the processes of a stalled node publish a timestamp that is ahead of the index.
+            is_stalled = lowest.hlc == applied_hlc + 1 and read_applied_hlc() == applied_hlc
 
-    return watermark_hlc
+        def limit(hlc: int) -> int:
+            return NO_READERS if is_stalled and hlc > applied_hlc else min(applied_hlc, hlc)
+
+        return Watermark(limit(lowest.hlc), limit(lowest.oldest_hlc), lowest.pinned)
+
+    return watermark
 
 
 def cluster_watermark(
-    local_watermark: Callable[[], int | None],
+    local_watermark: Callable[[], Watermark | None],
     members: Members,
     clock: Clock,
     unreachable_s_max: float,
     awake_s: Callable[[], float] = lambda: math.inf,
-) -> Callable[[], int | None]:
-    """Returns a function that computes the lowest watermark of all nodes.
+) -> Callable[[], Watermark | None]:
+    """Returns a function that computes the combined watermark of all nodes.
 
     The function blocks until the other nodes have responded or timed out.
 
     Args:
-        local_watermark: Returns the lowest watermark of this node's processes.
+        local_watermark: Returns the combined watermark of this node's processes.
         unreachable_s_max: A node that has not responded for this long is ignored.
         awake_s: Returns the time since this node was last idle. An idle node sends few requests,
             so only this time counts toward the limit.
     """
     seen: dict[BlobPeer, _ReportedWatermark] = {}
 
-    def lowest_watermark_hlc() -> int | None:
+    def lowest_watermark() -> Watermark | None:
         now_s = clock.monotonic_s()
         known = {each: seen.get(each) or _ReportedWatermark(each, now_s) for each in members.peers}
         seen.clear()
@@ -103,12 +110,9 @@ def cluster_watermark(
             each.request(clock, 0.0 if peer.name in out else limit_s)
             for peer, each in known.items()
         ]
-        return min(
-            (watermark for watermark in [local_watermark(), *watermarks] if watermark is not None),
-            default=None,
-        )
+        return combine_watermarks([local_watermark(), *watermarks])
 
-    return lowest_watermark_hlc
+    return lowest_watermark
 
 
 class _ReportedWatermark:
@@ -117,16 +121,16 @@ class _ReportedWatermark:
     def __init__(self, peer: BlobPeer, now_s: float) -> None:
         self._peer = peer
         self._responded_s = now_s
-        self._watermark_hlc = 0
+        self._watermark = Watermark.at(0)
         self._has_warned = False
 
-    def request(self, clock: Clock, unreachable_s_max: float) -> int | None:
-        """Returns the node's watermark, or None if the node has no readers or is ignored."""
+    def request(self, clock: Clock, unreachable_s_max: float) -> Watermark | None:
+        """Returns the node's watermark, or None if the node is ignored."""
         try:
-            watermark_hlc = self._peer.watermark_hlc()
+            watermark = self._peer.watermark()
         except DeviceError:
             if clock.monotonic_s() - self._responded_s < unreachable_s_max:
-                return self._watermark_hlc
+                return self._watermark
             if not self._has_warned:
                 self._has_warned = True
                 _logger.warning(
@@ -138,7 +142,6 @@ class _ReportedWatermark:
             return None
         self._responded_s = clock.monotonic_s()
         self._has_warned = False
-        if watermark_hlc == NO_READERS:
-            return None  # Not cached, because the node may recover and serve reads at any time.
-        self._watermark_hlc = watermark_hlc
-        return watermark_hlc
+        if watermark.hlc != NO_READERS:  # A stalled node may recover and serve reads at any time.
+            self._watermark = watermark
+        return watermark

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
+    from rucket.model.watermark import Watermark
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.disk import Buffer
     from rucket.ports.jobs import JobStatus
@@ -374,8 +375,8 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         """Requests that the peer delete its replicas, if it is reachable. Does not block."""
         ...
 
-    def watermark_hlc(self) -> int:
-        """Returns the peer's garbage collection watermark: the oldest snapshot still being read.
+    def watermark(self) -> Watermark:
+        """Returns the peer's garbage collection watermark.
 
         Raises:
             DeviceUnavailableError: the peer is unreachable.

@@ -1,6 +1,6 @@
-"""Publishes the oldest snapshot that this process may still read.
+"""Publishes which blobs this process may still read.
 
-Garbage collection keeps the blobs of that snapshot. See `rucket.service.open_readers`.
+Garbage collection keeps those blobs. See `rucket.service.open_readers`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from rucket.ports.tasks import next_poll, wait_while_dormant
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
+    from rucket.model.watermark import Watermark
     from rucket.service.context import ServiceContext
 
 PUBLISH_INTERVAL_S: Final = 1.0
@@ -29,7 +30,7 @@ _logger = logging.getLogger(__name__)
 class WatermarkPublisher(Protocol):
     """The file in which a process publishes its watermark. All calls block."""
 
-    def publish(self, watermark_hlc: int) -> None:
+    def publish(self, watermark: Watermark) -> None:
         """Publishes the watermark, which stays in effect for as long as this process lives.
 
         Raises:
@@ -76,10 +77,9 @@ async def publish_watermark(
         with context.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
         stalled_s = None if stalls is None else await stalls.stalled_s(applied_hlc)
-        watermark_hlc = context.readers.raise_watermark(
-            applied_hlc, context.clock.monotonic_s(), stalled_s
-        )
-        await context.tasks.run_blocking(publisher.publish, watermark_hlc)
+        now_s = context.clock.monotonic_s()
+        watermark = context.readers.raise_watermark(applied_hlc, now_s, stalled_s)
+        await context.tasks.run_blocking(publisher.publish, watermark)
     except OperatingError as error:
         _logger.warning(
             "this process cannot publish its garbage collection watermark and will retry. Until "

@@ -173,6 +173,12 @@ def _spans_to_read(
     return spans
 
 
+def blobs_to_read(content: Content, span: ByteSpan, opener: ContentOpener | None) -> list[BlobId]:
+    """Returns the blobs that a read of `span` opens. Raises CorruptionError for invalid extents."""
+    spans = _spans_to_read(content, span, opener) if content.inline is None else []
+    return [each.blob_id for each in spans]
+
+
 async def scan_content(
     blobs: Blobs,
     tasks: Tasks,
@@ -217,7 +223,11 @@ async def _close_after(tasks: Tasks, cursor: _BlobCursor, work: BlockingWork[Any
 
 
 class ContentStream:
-    """An async iterator over the pieces of an object. The caller must always close the stream."""
+    """An async iterator over the pieces of an object. The caller must always close the stream.
+
+    Attributes:
+        blob_ids: The blobs that the stream reads.
+    """
 
     __slots__ = (
         "_cursor",
@@ -230,6 +240,7 @@ class ContentStream:
         "_streamed",
         "_streams",
         "_tasks",
+        "blob_ids",
     )
 
     def __init__(
@@ -239,6 +250,7 @@ class ContentStream:
         self._streams = streams
         self._streamed: StreamedSpans | None = None
         self._cursor = cursor
+        self.blob_ids = cursor.remaining_blob_ids()
         self._ready: Piece | None = None
         self._prefetch: BlockingWork[Piece] | None = None
         self._is_closed = False
@@ -380,6 +392,10 @@ class _BlobCursor:
     def is_open(self) -> bool:
         """Whether a blob is open."""
         return self._reader is not None
+
+    def remaining_blob_ids(self) -> tuple[BlobId, ...]:
+        """Returns the blobs of the unread ranges."""
+        return tuple([each.blob_id for each in self._spans])
 
     def take_supported(self, streams: BlobStreams) -> list[BlobSpan]:
         """Removes and returns the leading unread ranges that can be streamed. Does not block."""

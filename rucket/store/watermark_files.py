@@ -2,7 +2,12 @@
 
 ::
 
-    run/leases/NAME    watermark (HLC, u64), publication count (u64), crc over both (u32)
+    run/leases/NAME    `oldest_hlc` (u64), publication count (u64), crc over both (u32)
+                       `hlc` (u64), number of pinned blobs (u32), crc over the IDs and both (u32)
+                       the IDs of the pinned blobs
+
+The fields are those of `rucket.model.watermark`. The first line alone protects every read, so it
+applies whenever the rest is missing or is being rewritten.
 
 Each process holds a lock on its own file. The kernel releases the lock when the process exits for
 any reason, and an unlocked file is ignored. A file is locked before it is linked, so a new
@@ -20,24 +25,29 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model import layout
 from rucket.model.encoding.crc32c import crc32c
-from rucket.model.errors import DeviceError, OperatingError
+from rucket.model.errors import DeviceError, OperatingError, StorageFullError
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.watermark import Watermark, combine_watermarks, split_blob_ids
 from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk, File
 
 _WATERMARK: Final = struct.Struct("<QQ")
 _CRC: Final = struct.Struct("<I")
-WATERMARK_FILE_SIZE_BYTES: Final = _WATERMARK.size + _CRC.size
+_PINS: Final = struct.Struct("<QI")
+WATERMARK_HEADER_SIZE_BYTES: Final = _WATERMARK.size + _CRC.size
+_IDS_OFFSET: Final = WATERMARK_HEADER_SIZE_BYTES + _PINS.size + _CRC.size
 
 _logger = logging.getLogger(__name__)
 
 
 def encode_watermark(watermark_hlc: int, publication: int) -> bytes:
-    """Encodes the contents of a watermark file."""
+    """Encodes the first three fields of a watermark file."""
     content = _WATERMARK.pack(watermark_hlc, publication)
     return content + _CRC.pack(crc32c(content))
 
@@ -45,12 +55,26 @@ def encode_watermark(watermark_hlc: int, publication: int) -> bytes:
 def decode_watermark(data: bytes) -> tuple[int, int] | None:
     """Decodes the watermark and publication count. Returns None for a torn or invalid file."""
     content = data[: _WATERMARK.size]
-    if len(data) != WATERMARK_FILE_SIZE_BYTES or _CRC.unpack_from(data, _WATERMARK.size)[
-        0
-    ] != crc32c(content):
+    if data[_WATERMARK.size :] != _CRC.pack(crc32c(content)):
         return None
     watermark_hlc, publication = _WATERMARK.unpack(content)
     return watermark_hlc, publication
+
+
+def _encode_pins(hlc: int, count: int, ids_crc: int) -> bytes:
+    content = _PINS.pack(hlc, count)
+    return content + _CRC.pack(crc32c(content, ids_crc))
+
+
+def _read_pins(file: File, fields: bytes, oldest_hlc: int) -> Watermark:
+    """Reads the pinned blobs, given the bytes between the header and the IDs."""
+    if len(fields) == _PINS.size + _CRC.size:
+        hlc, count = _PINS.unpack_from(fields)
+        size_bytes = min(count * ID_SIZE_BYTES, file.size_bytes()) if count else 0
+        ids = file.read_at(_IDS_OFFSET, size_bytes) if count else b""
+        if fields == _encode_pins(hlc, len(ids) // ID_SIZE_BYTES, crc32c(ids)):
+            return Watermark(hlc, oldest_hlc, split_blob_ids(ids))
+    return Watermark.at(oldest_hlc)
 
 
 class WatermarkFile:
@@ -68,14 +92,33 @@ class WatermarkFile:
         self._name = name
         self._file: File | None = None
         self._publication = 0
+        self._written_ids: tuple[BlobId, ...] = ()
+        self._ids_crc = crc32c(b"")
 
-    def publish(self, watermark_hlc: int) -> None:
+    def publish(self, watermark: Watermark) -> None:
         """See `WatermarkPublisher.publish`."""
+        if self._file is None:
+            self._file = self._create(self._encode(Watermark.at(watermark.oldest_hlc)))
+        if watermark.pinned != self._written_ids:
+            ids = b"".join(watermark.pinned)
+            self._written_ids, self._ids_crc = (), crc32c(b"")
+            try:
+                if ids:
+                    self._file.write_at(_IDS_OFFSET, [ids])
+            except StorageFullError:
+                # The timestamps need no new space, and garbage collection must continue.
+                watermark = Watermark.at(watermark.oldest_hlc)
+            else:
+                self._written_ids, self._ids_crc = watermark.pinned, crc32c(ids)
+        self._file.write_at(0, [self._encode(watermark)])
+
+    def _encode(self, watermark: Watermark) -> bytes:
+        """Encodes the fields before the IDs, which must already be in the file."""
         self._publication += 1
-        content = encode_watermark(watermark_hlc, self._publication)
-        if self._file is not None:
-            self._file.write_at(0, [content])
-            return
+        pins = _encode_pins(watermark.hlc, len(watermark.pinned), self._ids_crc)
+        return encode_watermark(watermark.oldest_hlc, self._publication) + pins
+
+    def _create(self, content: bytes) -> File:
         self._disk.make_directory(self._directory)
         file = self._disk.create_unnamed(self._directory)
         try:
@@ -86,7 +129,7 @@ class WatermarkFile:
         except BaseException:
             file.close()
             raise
-        self._file = file
+        return file
 
     def close(self) -> None:
         """Removes the watermark file. Idempotent."""
@@ -95,6 +138,7 @@ class WatermarkFile:
                 self._disk.remove(f"{self._directory}/{self._name}")
             self._file.close()
             self._file = None
+            self._written_ids, self._ids_crc = (), crc32c(b"")
 
 
 def remove_gateway_watermarks(disk: Disk, directory: str) -> None:
@@ -111,9 +155,8 @@ def remove_gateway_watermarks(disk: Disk, directory: str) -> None:
 
 @dataclass(slots=True)
 class _Observation:
-    """The last observed contents of a watermark file, and when they were first observed."""
+    """The last observed publication in a watermark file, and when it was first observed."""
 
-    watermark_hlc: int
     publication: int
     since_s: float
     is_reported: bool = False
@@ -143,8 +186,8 @@ class WatermarkFiles:
         self._timeout_s = timeout_s
         self._observations: dict[str, _Observation] = {}
 
-    def lowest_watermark_hlc(self) -> int | None:
-        """Returns the lowest watermark of all processes, or None if none is published.
+    def lowest_watermark(self) -> Watermark | None:
+        """Returns the combined watermark of all processes, or None if none is published.
 
         Raises:
             DeviceError: The watermark files cannot be read.
@@ -153,12 +196,9 @@ class WatermarkFiles:
         self._observations = {
             name: observation for name, observation in self._observations.items() if name in names
         }
-        watermarks = [
-            watermark for name in names if (watermark := self._watermark_of(name)) is not None
-        ]
-        return min(watermarks, default=None)
+        return combine_watermarks(map(self._watermark_of, names))
 
-    def _watermark_of(self, name: str) -> int | None:
+    def _watermark_of(self, name: str) -> Watermark | None:
         path = f"{self._directory}/{name}"
         try:
             file = self._disk.open(path)
@@ -169,23 +209,26 @@ class WatermarkFiles:
                 with contextlib.suppress(FileNotFoundError):
                     self._disk.remove(path)
                 return None
-            decoded = decode_watermark(file.read_at(0, WATERMARK_FILE_SIZE_BYTES))
+            data = file.read_at(0, _IDS_OFFSET)
+            header = decode_watermark(data[:WATERMARK_HEADER_SIZE_BYTES])
+            if header is None:
+                # The file is being written. Remove nothing until the next check.
+                return Watermark.at(0)
+            oldest_hlc, publication = header
+            if not self._is_responsive(name, publication):
+                return None
+            return _read_pins(file, data[WATERMARK_HEADER_SIZE_BYTES:], oldest_hlc)
         finally:
             file.close()
-        if decoded is None:
-            return 0  # The file is being written. Remove nothing until the next check.
-        return self._watermark_unless_unresponsive(name, *decoded)
 
-    def _watermark_unless_unresponsive(
-        self, name: str, watermark_hlc: int, publication: int
-    ) -> int | None:
+    def _is_responsive(self, name: str, publication: int) -> bool:
         now_s = self._clock.monotonic_s()
         observation = self._observations.get(name)
         if observation is None or observation.publication != publication:
-            self._observations[name] = _Observation(watermark_hlc, publication, now_s)
-            return watermark_hlc
+            self._observations[name] = _Observation(publication, now_s)
+            return True
         if min(now_s - observation.since_s, self._awake_s()) < self._timeout_s:
-            return watermark_hlc
+            return True
         if not observation.is_reported:
             observation.is_reported = True
             _logger.error(
@@ -194,4 +237,4 @@ class WatermarkFiles:
                 name,
                 self._timeout_s,
             )
-        return None
+        return False

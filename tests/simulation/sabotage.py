@@ -14,6 +14,7 @@ from rucket.daemon.wiring.job_ports import JobPorts
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.hlc import HlcClock, HlcTimestamp
 from rucket.model.records import StreamPosition
+from rucket.model.watermark import Watermark
 from rucket.ports.index import FullRow, Index, Row, Table
 from rucket.ports.log import LogEntry
 from rucket.service.open_readers import OpenReaders
@@ -217,10 +218,20 @@ class HastyReaders(OpenReaders):
 
     def raise_watermark(
         self, applied_hlc: int, now_s: float, stalled_s: float | None = None
-    ) -> int:
+    ) -> Watermark:
         """See `OpenReaders.raise_watermark`."""
         super().raise_watermark(applied_hlc, now_s, stalled_s)
-        return applied_hlc
+        return Watermark.at(applied_hlc)
+
+
+class UnpinnedReaders(OpenReaders):
+    """Does not publish the pinned blobs."""
+
+    def raise_watermark(
+        self, applied_hlc: int, now_s: float, stalled_s: float | None = None
+    ) -> Watermark:
+        """See `OpenReaders.raise_watermark`."""
+        return super().raise_watermark(applied_hlc, now_s, stalled_s)._replace(pinned=())
 
 
 class _WithoutOutcomes:
@@ -325,10 +336,13 @@ PLANTED_BUGS = {
         settings=lambda settings: replace(settings, wrap_index=ForgetfulIndex)
     ),
     "garbage is collected under readers": Sabotage(
-        patch=lambda: replaced(WatermarkFiles, "lowest_watermark_hlc", lambda _: None)
+        patch=lambda: replaced(WatermarkFiles, "lowest_watermark", lambda _: None)
     ),
     "gateways don't say what they still read": Sabotage(
         settings=lambda settings: replace(settings, make_readers=HastyReaders)
+    ),
+    "gateways do not publish their pinned blobs": Sabotage(
+        settings=lambda settings: replace(settings, make_readers=UnpinnedReaders)
     ),
     "gateways believe what they remember": Sabotage(
         settings=lambda settings: replace(settings, make_row_stamps=SilentStamps)

@@ -312,11 +312,11 @@ async def serve_replicas(
     # A dedicated pool avoids deadlock, because request threads on different nodes wait for each
     # other's replica servers.
     tasks = AsyncioTasks(_THREAD_COUNT)
-    watermark_hlc = node_watermark(index, watermarks.lowest_watermark_hlc, SystemThreads())
+    watermark = node_watermark(index, watermarks.lowest_watermark, SystemThreads())
     application: Application = ReplicaApp(
         local,
         tasks,
-        watermark_hlc,
+        watermark,
         repair_work_file(directory).read,
         partial(total_disk_usage, DeviceWatch(str(settings.storage.data_dir))),
         partial(read_log_for_peers, partial(open_log, settings), open_index),

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.jobs.scrubbing.scrubber import IndexRepairer
     from rucket.model.names import BlobId
+    from rucket.model.watermark import Watermark
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
     from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -73,19 +74,19 @@ _STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be thro
 
 def build_garbage_job(settings: Settings, ports: JobPorts) -> Job:
     """Builds the garbage collection job, which is suspended during backups."""
-    lowest_watermark_hlc: Callable[[], int | None] = build_watermark_reader(
+    lowest_watermark: Callable[[], Watermark | None] = build_watermark_reader(
         settings, ports.resources.host
-    ).lowest_watermark_hlc
+    ).lowest_watermark
     if ports.cluster is not None:
         # The limit also applies to a node that cannot be marked out, as in a three-node cluster.
         unreachable_s_max = min(
             settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s
         )
         members, awake_s = ports.cluster.members, ports.resources.host.awake_s
-        lowest_watermark_hlc = cluster_watermark(
-            lowest_watermark_hlc, members, ports.context.clock, unreachable_s_max, awake_s
+        lowest_watermark = cluster_watermark(
+            lowest_watermark, members, ports.context.clock, unreachable_s_max, awake_s
         )
-    collector = GarbageCollector(ports.context, lowest_watermark_hlc)
+    collector = GarbageCollector(ports.context, lowest_watermark)
 
     backup = [Hold(HoldReason.BACKUP_RUNNING, "a running backup may still need deleted data")]
     is_open = True

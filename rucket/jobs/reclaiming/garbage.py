@@ -1,7 +1,7 @@
 """Garbage collection, which removes garbage blobs and orphan blobs.
 
 A blob becomes garbage when its last reference is removed, and `apply` then adds it to the garbage
-list. Once no reader needs the earlier state (`rucket.service.open_readers`), the blob is deleted
+list. Once no reader can need the blob (`rucket.service.open_readers`), the blob is deleted
 and then removed from the list. If the process crashes between these steps, the deletion is simply
 repeated. A reader that has the blob open can continue, and a reader that finds the blob missing
 retries with a fresh snapshot. Deletion is irreversible, so collection stops if a listed blob does
@@ -28,6 +28,7 @@ from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason, Holds
 from rucket.model.names import BlobId
+from rucket.model.watermark import Watermark
 from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
@@ -37,7 +38,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.inspection.blob_users import BlobUserSearch
 from rucket.state.inspection.row_contents import decode_row, row_problems
-from rucket.state.rows import applied_position
+from rucket.state.rows import applied_position, garbage_since_hlc
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -116,20 +117,23 @@ class GarbageCollector:
     """Removes garbage blobs in batches, once no reader can still need them.
 
     Each pass scans the garbage list once and removes the blobs that became garbage at or before the
-    *horizon*. The horizon is the index's HLC timestamp or the lowest reader watermark, whichever is
-    lower. No pass starts until the horizon advances, because all remaining garbage is newer.
+    *horizon*, unless a reader has pinned them. The horizon is the index's HLC timestamp or the
+    lowest reader watermark, whichever is lower. No pass starts until the horizon advances or a
+    reader releases garbage, because all remaining garbage is newer or pinned.
 
     Args:
-        lowest_watermark_hlc: Returns the lowest watermark of the other processes, or None if there
+        lowest_watermark: Returns the combined watermark of the other processes, or None if there
             is none (`rucket.service.open_readers`). This call blocks.
     """
 
     def __init__(
-        self, context: ServiceContext, lowest_watermark_hlc: Callable[[], int | None]
+        self, context: ServiceContext, lowest_watermark: Callable[[], Watermark | None]
     ) -> None:
         self._context = context
-        self._lowest_watermark_hlc = lowest_watermark_hlc
+        self._lowest_watermark = lowest_watermark
         self._horizon_hlc = 0
+        self._pinned: frozenset[BlobId] = frozenset()
+        self._pinned_garbage: dict[BlobId, int] = {}  # The time at which each blob became garbage.
         self._position: bytes | None = None  # None between passes
         self._long_read: Hold | None = None
         self._failure: Hold | None = None
@@ -170,23 +174,41 @@ class GarbageCollector:
         # snapshot.
         with self._context.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
-        watermark_hlc = await self._context.tasks.run_blocking(self._lowest_watermark_hlc)
-        horizon_hlc = applied_hlc if watermark_hlc is None else min(applied_hlc, watermark_hlc)
-        is_long = physical_ms_of(applied_hlc) - physical_ms_of(horizon_hlc) > _LONG_READ_MS
-        waiting: list[Row] = []
-        if is_long:
-            waiting = await self._context.index.look_up(scan_table, Table.GARBAGE, b"", None, 1)
-        detail = "a long read or a lagging node may still need deleted data"
-        self._long_read = Hold(HoldReason.READS_OPEN, detail) if waiting else None
-        if horizon_hlc <= self._horizon_hlc and self._failure is None:
+        watermark = await self._context.tasks.run_blocking(self._lowest_watermark)
+        watermark = watermark or Watermark.at(applied_hlc)
+        horizon_hlc, pinned = min(applied_hlc, watermark.hlc), frozenset(watermark.pinned)
+        kept_hlcs = [hlc for blob_id, hlc in self._pinned_garbage.items() if blob_id in pinned]
+        self._long_read = await self._find_long_read(applied_hlc, horizon_hlc, kept_hlcs)
+        has_released = len(kept_hlcs) < len(self._pinned_garbage)
+        if horizon_hlc <= self._horizon_hlc and not has_released and self._failure is None:
             return False
-        self._horizon_hlc, self._has_pass_failed = horizon_hlc, False
+        self._horizon_hlc, self._pinned, self._has_pass_failed = horizon_hlc, pinned, False
+        self._pinned_garbage = {}
         self._position = b""
         return True
 
+    async def _find_long_read(
+        self, applied_hlc: int, horizon_hlc: int, kept_hlcs: Sequence[int]
+    ) -> Hold | None:
+        def is_long(since_hlc: int) -> bool:
+            return physical_ms_of(applied_hlc) - physical_ms_of(since_hlc) > _LONG_READ_MS
+
+        waiting: list[Row] = []
+        if is_long(horizon_hlc):
+            waiting = await self._context.index.look_up(scan_table, Table.GARBAGE, b"", None, 1)
+        if waiting:
+            detail = "a lagging node or a stopped process may still need deleted data"
+        elif is_long(min(kept_hlcs, default=applied_hlc)):
+            detail = f"downloads or copies still need {len(kept_hlcs)} deleted blobs"
+        else:
+            return None
+        return Hold(HoldReason.READS_OPEN, detail)
+
     async def _remove_page(self, position: bytes) -> int:
         def find(snapshot: Snapshot) -> tuple[list[Row], removal.Permit]:
-            rows = snapshot.scan(Table.GARBAGE, position, None, _BATCH_SIZE)
+            page = snapshot.scan(Table.GARBAGE, position, None, _BATCH_SIZE)
+            # Every pass sees the pinned rows again, so they are not verified until their release.
+            rows = [row for row in page if row[0] not in self._pinned]
             preload(snapshot, removal.BLOB_TABLES, (key for key, _ in rows))
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
@@ -195,10 +217,13 @@ class GarbageCollector:
                         f"the garbage list entry for blob {key.hex()}", problems[0]
                     )
             listed = (BlobId(key) for key, _ in rows)
-            permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc)
-            return rows, permit
+            permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc, self._pinned)
+            return page, permit
 
         rows, permit = await self._context.index.query(find)
+        for key, value in rows:
+            if key in self._pinned:
+                self._pinned_garbage[BlobId(key)] = garbage_since_hlc(value)
         removed = await self._remove(permit) if permit.blob_ids else 0
         self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH_SIZE else None
         if self._position is None and not self._has_pass_failed:

@@ -9,7 +9,9 @@
     POST  /copies/heads    IDs                           each blob's size and first bytes, or
                                                          nil (MessagePack)
     POST  /copies/delete   IDs                           200 once the blobs are deleted
-    GET   /copies/floor                                  garbage collection watermark (HLC, u64)
+    GET   /copies/watermark                              the watermark's `hlc` and `oldest_hlc`
+                                                         (2 u64), and the IDs of its pinned blobs
+    GET   /copies/floor                                  only `oldest_hlc`, for the previous release
     GET   /copies/work                                   the node's repair backlog (4 u64)
     GET   /copies/report                                 the node's `NodeReport` (JSON)
     GET   /copies/room                                   used and total bytes (2 u64)
@@ -29,6 +31,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.model.watermark import Watermark, split_blob_ids
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,6 +53,9 @@ The limit leaves space for the message framing.
 BATCH_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 """The maximum batch size including overhead. The receiver holds the whole batch in memory."""
 
+WATERMARK_SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The maximum size of an encoded watermark, which is enough for four million pinned blobs."""
+
 CRC: Final = struct.Struct(">I")
 NUMBER: Final = struct.Struct(">Q")
 BACKLOG: Final = struct.Struct(">4Q")
@@ -57,6 +63,7 @@ DISK_COUNTS: Final = struct.Struct(">HH")
 DISK_USAGE: Final = struct.Struct(">2Q")
 MISSING_SIZE: Final = 2**64 - 1
 
+_TIMESTAMPS: Final = struct.Struct(">2Q")
 _SIZE: Final = struct.Struct(">I")
 BATCH_OVERHEAD_BYTES: Final = ID_SIZE_BYTES + _SIZE.size
 """The per-blob overhead in a batch."""
@@ -120,6 +127,26 @@ def decode_ids(body: bytes | bytearray) -> list[BlobId]:
         BlobId(bytes(body[offset : offset + ID_SIZE_BYTES]))
         for offset in range(0, len(body), ID_SIZE_BYTES)
     ]
+
+
+def encode_node_watermark(watermark: Watermark) -> bytes:
+    """Encodes a node's watermark. If the pinned blobs do not fit, a timestamp protects them."""
+    if _TIMESTAMPS.size + len(watermark.pinned) * ID_SIZE_BYTES > WATERMARK_SIZE_BYTES_MAX:
+        watermark = Watermark.at(watermark.oldest_hlc)
+    return b"".join([_TIMESTAMPS.pack(watermark.hlc, watermark.oldest_hlc), *watermark.pinned])
+
+
+def decode_node_watermark(body: bytes) -> Watermark:
+    """Decodes the output of `encode_node_watermark`.
+
+    Raises:
+        MalformedMessageError: the body is truncated.
+    """
+    ids = body[_TIMESTAMPS.size :]
+    if len(body) < _TIMESTAMPS.size or len(ids) % ID_SIZE_BYTES:
+        raise MalformedMessageError(f"a watermark of {len(body)} bytes is truncated")
+    hlc, oldest_hlc = _TIMESTAMPS.unpack_from(body)
+    return Watermark(hlc, oldest_hlc, split_blob_ids(ids))
 
 
 def encode_sizes(sizes: Sequence[int | None]) -> bytes:

@@ -59,10 +59,13 @@ from rucket.model.messages.replica_messages import (
     NUMBER,
     PATH,
     READ_SIZE_BYTES_MAX,
+    WATERMARK_SIZE_BYTES_MAX,
     MalformedMessageError,
+    decode_node_watermark,
     decode_sizes,
 )
 from rucket.model.records import UNDECODABLE
+from rucket.model.watermark import Watermark
 from rucket.net.clients.http_client import IDLE_S_MAX
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.direct_uploads import STALL_S, DirectUploads, Fragment
@@ -418,6 +421,7 @@ class ReplicaClient(BlobPeer):
         body: bytes = b"",
         headers: dict[str, str] | None = None,
         timeout_s: float = RESPONSE_TIMEOUT_S,
+        size_bytes_max: int = READ_SIZE_BYTES_MAX,
     ) -> HttpResponse:
         """Sends a request and returns the peer's response.
 
@@ -428,7 +432,7 @@ class ReplicaClient(BlobPeer):
         self.track_request(connection)
         try:
             response = connection.send_request(
-                method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
+                method, PATH + path, headers or {}, body, size_bytes_max + 1
             )
         except PEER_ERRORS as error:
             connection.close()
@@ -628,8 +632,16 @@ class ReplicaClient(BlobPeer):
             raise DeviceError(f"node {self.name} sent an invalid report: {error}") from error
 
     @override
-    def watermark_hlc(self) -> int:
-        return int(self._get_struct("/floor", NUMBER)[0])
+    def watermark(self) -> Watermark:
+        response = self._send_request("GET", "/watermark", size_bytes_max=WATERMARK_SIZE_BYTES_MAX)
+        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
+            return Watermark.at(self._get_struct("/floor", NUMBER)[0])
+        if response.status != HTTPStatus.OK or not response.is_complete:
+            raise self._peer_error(response)
+        try:
+            return decode_node_watermark(bytes(response.body))
+        except MalformedMessageError as error:
+            raise DeviceError(f"node {self.name} sent an invalid response: {error}") from error
 
     @override
     def repair_backlog(self) -> NodeWork:

@@ -11,6 +11,8 @@ The data is read, verified and rewritten in these cases:
 - The copy's storage class uses different devices.
 - The source is encrypted and compressed, but the copy may not be.
 - The copy is a part that starts or ends within a compressed extent.
+- The copy is a part that is much smaller than the blobs that it would keep
+  (`rucket.service.s3.shared_ranges`).
 
 A copy behaves like a single-part upload. It has no parts, its checksum covers all data, and its
 ETag is the MD5 of the data unless the encryption method hides the MD5. These values are already
@@ -33,14 +35,14 @@ from rucket.model.errors import ConditionalRequestConflict, CorruptionError, Mis
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
 from rucket.model.objects.encryption import has_md5_etag, hides_content, streams_of
-from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part, VersionName
+from rucket.model.records import Checksum, Content, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import prefetch
 from rucket.service.reading import (
     ByteSpan,
     ContentStream,
     Piece,
-    blob_spans,
+    blobs_to_read,
     open_content,
     scan_content,
 )
@@ -50,6 +52,7 @@ from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.multipart import pending_upload, put_part_command
 from rucket.service.s3.objects import StoredObject, metadata_for_rules
 from rucket.service.s3.quota_checks import check_object_fits, check_part_fits
+from rucket.service.s3.shared_ranges import fills_its_blobs, slice_content
 from rucket.service.s3.stored_payload import StoredPayload
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
@@ -153,10 +156,11 @@ async def copy_object(
         CorruptionError: The source had to be read and is corrupt.
     """
     reader = _SourceReader(context, encryption or context.encryption, pace)
-    with context.readers.begin():
-        await prefetch(context, find_source)
-        for _ in range(COPY_ATTEMPTS_MAX):
+    await prefetch(context, find_source)
+    for _ in range(COPY_ATTEMPTS_MAX):
+        with context.readers.begin_long() as read:
             source, content = await context.index.look_up(find_source)
+            read.pin(BlobId(extent.blob_id) for extent in content.extents)
             plan = plan_copy(source)
             await context.index.resolve(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
@@ -199,7 +203,7 @@ async def copy_object(
                     name=VersionName(outcome.hlc, outcome.version_id),
                     same_data_as=VersionName(source.hlc, source.version_id) if is_same else None,
                 )
-        raise ConditionalRequestConflict
+    raise ConditionalRequestConflict
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,9 +310,9 @@ async def copy_part(
         CorruptionError: The source is corrupt.
     """
     reader = _SourceReader(context, encryption or context.encryption, pace)
-    with context.readers.begin():
-        await prefetch(context, find_source)
-        for _ in range(COPY_ATTEMPTS_MAX):
+    await prefetch(context, find_source)
+    for _ in range(COPY_ATTEMPTS_MAX):
+        with context.readers.begin_long() as read:
             (source, content), template = await context.index.look_up(
                 lambda rows: (find_source(rows), pending_upload(rows, plan.name).template)
             )
@@ -327,6 +331,7 @@ async def copy_part(
                 continue
             for record in (source.encryption, template.encryption):
                 await reader.encryption.load_key(record, context.tasks)
+            read.pin(blobs_to_read(content, span, reader.encryption.opener(source)))
             copied = await _copy_part_content(reader, (source, content), span, plan, template)
             if copied is None:
                 continue
@@ -343,7 +348,7 @@ async def copy_part(
                     part.checksum,
                     encryption=template.encryption,
                 )
-        raise ConditionalRequestConflict
+    raise ConditionalRequestConflict
 
 
 async def _copy_part_content(
@@ -362,8 +367,12 @@ async def _copy_part_content(
     computation = plan.new_checksum()
     shared = None
     if content.inline is None and source.encryption is None and template.encryption is None:
-        shared = _slice(content, span)
-    if shared is not None and is_placed_for(context.blobs, shared, template.storage_class):
+        shared = slice_content(content, span)
+    if (
+        shared is not None
+        and is_placed_for(context.blobs, shared, template.storage_class)
+        and (span.size_bytes == source.size_bytes or await fills_its_blobs(context, shared))
+    ):
         shared_part = _part_from_source(source, span, computation.algorithm)
         if shared_part is None:
             md5 = hashlib.md5(usedforsecurity=False)
@@ -389,19 +398,6 @@ async def _copy_part_content(
     etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, span.size_bytes, etag, computation.checksum(), stream_id=stream_id)
     return part, ingested.content, ingested
-
-
-def _slice(content: Content, span: ByteSpan) -> Content | None:
-    """Returns the extents of a range, or None if the range would split a compressed extent."""
-    extents = []
-    for each in blob_spans(content, span):
-        if each.compressed is None:
-            extents.append(Extent(each.blob_id, each.size_bytes, each.offset))
-        elif each.size_bytes == each.compressed.size_bytes:
-            extents.append(each.compressed.extent)
-        else:
-            return None
-    return Content(extents=tuple(extents))
 
 
 def _part_from_source(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:

@@ -28,6 +28,7 @@ from rucket.model.identifiers.version_ids import format_version_id, version_id_o
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.open_readers import LongRead
 from rucket.service.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.compressing import wants_compression
@@ -302,7 +303,9 @@ async def open_object(
         read_epoch.end()
         raise
     if isinstance(opened.body, ContentStream):
-        opened.body.on_close(read_epoch.end)
+        read = LongRead(context.readers, read_epoch)
+        read.pin(opened.body.blob_ids)
+        opened.body.on_close(read.end)
     else:
         read_epoch.end()
     return opened

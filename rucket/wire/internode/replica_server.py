@@ -58,6 +58,7 @@ from rucket.model.messages.replica_messages import (
     MalformedMessageError,
     decode_batch,
     decode_ids,
+    encode_node_watermark,
     encode_sizes,
 )
 from rucket.model.names import ID_SIZE_BYTES, BlobId
@@ -70,6 +71,7 @@ from rucket.service.blocking_work import BlockingWork, clean_up
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from rucket.model.watermark import Watermark
     from rucket.ports.asgi import HeaderPairs, Receive, Scope, Send
     from rucket.ports.blobs import BlobWriter
     from rucket.ports.groups import LocalGroups
@@ -123,14 +125,14 @@ async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
 class ReplicaApp:
     """The ASGI application for replica requests.
 
-    The `watermark_hlc`, `report`, `disk_usage`, `log`, `jobs` and `monitoring` callbacks are
+    The `watermark`, `report`, `disk_usage`, `log`, `jobs` and `monitoring` callbacks are
     blocking.
 
     Args:
         store: the blobs stored on this node.
         tasks: a dedicated thread pool. Sharing the request threads could cause a deadlock, because
             they wait for peers that may in turn be waiting for this service.
-        watermark_hlc: returns this node's garbage collection watermark.
+        watermark: returns this node's garbage collection watermark.
         report: returns this node's report, which includes its backlog.
         disk_usage: returns the usage of this node's devices.
         log: returns the log records after a sequence number. Raises LogPositionLostError if they
@@ -146,7 +148,7 @@ class ReplicaApp:
         self,
         store: ReplicaStore,
         tasks: Tasks,
-        watermark_hlc: Callable[[], int],
+        watermark: Callable[[], Watermark],
         report: Callable[[], NodeReport] = NodeReport,
         disk_usage: Callable[[], DiskUsage] = lambda: DiskUsage(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
@@ -157,7 +159,7 @@ class ReplicaApp:
     ) -> None:
         self._store = store
         self._tasks = tasks
-        self._watermark_hlc = watermark_hlc
+        self._watermark = watermark
         self._report = report
         self._disk_usage = disk_usage
         self._log = log
@@ -197,9 +199,12 @@ class ReplicaApp:
         match route:
             case "GET", "":
                 return HTTPStatus.OK, [], b""
-            case "GET", "/floor":
-                watermark_hlc = await self._tasks.run_blocking(self._watermark_hlc)
-                return HTTPStatus.OK, [], NUMBER.pack(watermark_hlc)
+            case "GET", "/watermark":
+                watermark = await self._tasks.run_blocking(self._watermark)
+                return HTTPStatus.OK, [], encode_node_watermark(watermark)
+            case "GET", "/floor":  # The leader runs the previous release, which ignores pins.
+                watermark = await self._tasks.run_blocking(self._watermark)
+                return HTTPStatus.OK, [], NUMBER.pack(watermark.oldest_hlc)
             case "GET", "/work":
                 report = await self._tasks.run_blocking(self._report)
                 return HTTPStatus.OK, [], BACKLOG.pack(*msgspec.structs.astuple(report.work))

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from rucket.devices.previous_node import ClusterMember
     from rucket.model.layout import Layout
     from rucket.model.records import PlacementChoice
+    from rucket.model.watermark import Watermark
     from rucket.ports.blobs import Blobs
     from rucket.ports.cluster import NodeReport
     from rucket.ports.log import LogEntry
@@ -328,14 +329,14 @@ class NodeWorld(World):
         process, _ = self.serving_blobs()
         return process, self._links[process]
 
-    def watermark_hlc(self) -> int:
+    def watermark(self) -> Watermark:
         """Down to where anybody reads here; asked of a process that runs."""
         served = self.serving_blobs()
         assert served is not None, "it has just answered"
         process, _ = served
         leases = build_watermark_reader(self.config, self.host(process))
         index = self.machine.index_file.open(process)
-        return node_watermark(index, leases.lowest_watermark_hlc, SimulatedThreads(process))()
+        return node_watermark(index, leases.lowest_watermark, SimulatedThreads(process))()
 
     def read_log(self, after: int) -> Sequence[LogEntry]:
         """Records for another node; asked of a process that runs."""

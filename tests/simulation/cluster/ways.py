@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
+    from rucket.model.watermark import Watermark
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.log import LogEntry
     from rucket.ports.replicas import DiskCounts
@@ -300,9 +301,9 @@ class Way:
         heads = self._send_request(lambda _, own: [own.head_of(each, 0) for each in blob_ids])
         return [head and head.size_bytes for head in heads]
 
-    def watermark_hlc(self) -> int:
-        """See `BlobPeer.watermark_hlc`."""
-        return self._send_request(lambda far, _: far.watermark_hlc())
+    def watermark(self) -> Watermark:
+        """See `BlobPeer.watermark`."""
+        return self._send_request(lambda far, _: far.watermark())
 
     def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
         """See `BlobPeer.heads`."""

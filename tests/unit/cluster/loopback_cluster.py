@@ -18,6 +18,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.algorithms.liveness import PATIENCE_MAX
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import ClusterNode, NodeState
+from rucket.model.watermark import Watermark
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http.limits import HttpLimits
@@ -153,7 +154,7 @@ class Node:
             devices, OsDisk(), marks, SystemRandom(), SystemClock(), has_replicas=disk_count > 1
         )
         self.index = FakeIndex()
-        self.watermark_hlc = 1 << 40
+        self.watermark = Watermark.at(1 << 40)
         self.read_log: Callable[[int], Sequence[LogEntry]] = nothing_after
         self.tls = contexts(root)
         self.port = 0
@@ -172,7 +173,7 @@ class Node:
         self._tasks = AsyncioTasks(4)
         groups = GroupDigestVerifier(self.own, lambda: nullcontext(self.index))
         application = ReplicaApp(
-            self.own, self._tasks, lambda: self.watermark_hlc, log=self._read_log, groups=groups
+            self.own, self._tasks, lambda: self.watermark, log=self._read_log, groups=groups
         )
         links = self.links = LinkService(
             self.own,

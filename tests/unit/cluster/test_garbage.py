@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.cluster.gc_watermark import cluster_watermark
 from rucket.jobs.reclaiming.garbage import GarbageCollector
 from rucket.model.records import Content, Extent
+from rucket.model.watermark import Watermark
 from rucket.runtime.system import SystemClock
 from rucket.state.commands import CreateBucket, DeleteObject, PutObject
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, running_cluster, write
@@ -38,10 +39,13 @@ def test_garbage_waits_for_a_reader_elsewhere(tmp_path: Path) -> None:
             lowest = cluster_watermark(lambda: None, made.members[0], SystemClock(), 60.0)
             collector = GarbageCollector(gateway, lowest)
 
-            made.nodes[2].watermark_hlc = 1  # somebody reads there from before
+            made.nodes[2].watermark = Watermark.at(1)  # somebody reads there from before
             assert await collector.step() == 0
             assert made.nodes[0].own.list_ids(None, 9)
-            made.nodes[1].watermark_hlc = made.nodes[2].watermark_hlc = 1 << 63
+            made.nodes[1].watermark = Watermark.at(1 << 63)
+            made.nodes[2].watermark = Watermark(1 << 63, 1, (blob_id,))
+            assert await collector.step() == 0
+            made.nodes[2].watermark = Watermark.at(1 << 63)
             assert await collector.step() == 1
             node.tasks.close()
 

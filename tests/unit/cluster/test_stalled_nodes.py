@@ -13,6 +13,7 @@ from rucket.jobs.reclaiming.missed_deletions import DEVICE_RETRY_S, SETTLED_S, M
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode
+from rucket.model.watermark import Watermark
 from rucket.ports.log import LogEntry
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.gc_watermark import publish_watermark_periodically
@@ -35,14 +36,12 @@ class _Node:
         self.barrier = barrier
         self.world = World()
         self.gateway = replace(self.world.gateway, cluster=self, readers=OpenReaders(LEASE_S))
-        self._published: int | None = None
-        self.watermark_hlc = node_watermark(
-            self.world.index, lambda: self._published, SystemThreads()
-        )
+        self._published: Watermark | None = None
+        self.watermark = node_watermark(self.world.index, lambda: self._published, SystemThreads())
         self.world.tasks.spawn(publish_watermark_periodically(self.gateway, self), "floor")
 
-    def publish(self, watermark_hlc: int) -> None:
-        self._published = watermark_hlc
+    def publish(self, watermark: Watermark) -> None:
+        self._published = watermark
 
     async def read_barrier(self) -> None:
         if self.barrier == "fails":
@@ -63,11 +62,11 @@ def test_a_stalled_node_holds_no_garbage_until_it_recovers(barrier: str) -> None
     node = _Node(barrier)
     stalled_hlc = applied_hlc(node.gateway)
     node.wait(SETTLE_S)
-    assert node.watermark_hlc() == NO_READERS
+    assert node.watermark().hlc == NO_READERS
 
     node.world.make_bucket("another")
 
-    assert node.watermark_hlc() == stalled_hlc + 1
+    assert node.watermark().hlc == stalled_hlc + 1
 
 
 def test_an_idle_node_keeps_its_floor() -> None:
@@ -75,7 +74,7 @@ def test_an_idle_node_keeps_its_floor() -> None:
     node = _Node("passes")
     node.wait(2 * LEASE_S)
 
-    assert node.watermark_hlc() == applied_hlc(node.gateway)
+    assert node.watermark().hlc == applied_hlc(node.gateway)
 
 
 def test_a_dormant_period_does_not_count_as_a_stall() -> None:
@@ -89,7 +88,7 @@ def test_a_dormant_period_does_not_count_as_a_stall() -> None:
         node.world.tasks.note_activity()
         node.wait(SETTLE_S)
 
-        assert node.watermark_hlc() == applied_hlc(node.gateway)
+        assert node.watermark().hlc == applied_hlc(node.gateway)
 
 
 def test_reads_on_a_stalled_node_hold_garbage_for_one_lease() -> None:
@@ -102,10 +101,20 @@ def test_reads_on_a_stalled_node_hold_garbage_for_one_lease() -> None:
         for seconds in (LEASE_S - SETTLE_S, 2 * SETTLE_S):
             node.gateway.readers.begin()
             await node.world.tasks.sleep(seconds)
-            floors.append(node.watermark_hlc())
+            floors.append(node.watermark().hlc)
         return floors
 
     assert node.world.run(scenario()) == [applied_hlc(node.gateway), NO_READERS]
+
+
+def test_a_slow_read_on_a_stalled_node_protects_only_its_blobs() -> None:
+    node, blob_id = _Node("fails"), BlobId(an_id(1))
+    node.wait(2)
+    with node.gateway.readers.begin_long() as read:
+        read.pin([blob_id])
+        node.wait(SETTLE_S)
+
+        assert node.watermark() == Watermark(NO_READERS, applied_hlc(node.gateway), (blob_id,))
 
 
 class _Peer:
@@ -116,10 +125,10 @@ class _Peer:
     def __init__(self, floor: int | None) -> None:
         self.floor = floor
 
-    def watermark_hlc(self) -> int:
+    def watermark(self) -> Watermark:
         if self.floor is None:
             raise DeviceUnavailableError("unreachable")
-        return self.floor
+        return Watermark.at(self.floor)
 
 
 def _members(peer: _Peer, *, is_out: bool) -> Members:
@@ -131,34 +140,38 @@ def _members(peer: _Peer, *, is_out: bool) -> Members:
 def test_a_node_that_is_out_counts_only_while_it_responds() -> None:
     """A new leader does not wait for it either."""
     peer = _Peer(None)
-    lowest = cluster_watermark(lambda: 70, _members(peer, is_out=True), FakeClock(), LEASE_S)
-    assert lowest() == 70
+    lowest = cluster_watermark(
+        lambda: Watermark.at(70), _members(peer, is_out=True), FakeClock(), LEASE_S
+    )
+    assert lowest().hlc == 70
 
     peer.floor = 50
 
-    assert lowest() == 50
+    assert lowest().hlc == 50
 
 
 def test_an_idle_period_does_not_count_against_an_unreachable_node() -> None:
     peer, now_s, awake_s = _Peer(50), 0.0, 0.0
     clock, members = SimpleNamespace(monotonic_s=lambda: now_s), _members(peer, is_out=False)
-    lowest = cluster_watermark(lambda: 70, members, clock, LEASE_S, lambda: awake_s)
-    assert lowest() == 50
+    lowest = cluster_watermark(lambda: Watermark.at(70), members, clock, LEASE_S, lambda: awake_s)
+    assert lowest().hlc == 50
 
     peer.floor, now_s = None, 2 * LEASE_S
-    assert lowest() == 50
+    assert lowest().hlc == 50
 
     awake_s = LEASE_S
-    assert lowest() == 70
+    assert lowest().hlc == 70
 
 
 def test_a_node_that_becomes_unreachable_after_a_stall_is_waited_for() -> None:
     """It may have recovered and begun reads in between."""
     peer = _Peer(50)
-    lowest = cluster_watermark(lambda: 70, _members(peer, is_out=False), FakeClock(), LEASE_S)
+    lowest = cluster_watermark(
+        lambda: Watermark.at(70), _members(peer, is_out=False), FakeClock(), LEASE_S
+    )
     floors = []
     for peer.floor in (50, NO_READERS, None):
-        floors.append(lowest())
+        floors.append(lowest().hlc)
 
     assert floors == [50, 70, 50]
 

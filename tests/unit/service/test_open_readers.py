@@ -8,6 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import StorageFullError
+from rucket.model.names import BlobId
+from rucket.model.watermark import Watermark
 from rucket.service.gc_watermark import publish_watermark
 from rucket.service.open_readers import OpenReaders
 from tests.unit.service.actions import put
@@ -31,7 +33,7 @@ def test_no_floor_is_above_what_an_open_reader_may_see(steps: list[str | int]) -
         if step == "begin":
             open_reads.append((readers.begin(), applied_hlc))
         elif step == "rise":
-            watermark_hlc = readers.raise_watermark(applied_hlc, 0.0)
+            watermark_hlc = readers.raise_watermark(applied_hlc, 0.0).hlc
             assert all(watermark_hlc <= seen for _, seen in open_reads)
             assert open_reads or watermark_hlc == applied_hlc
         elif isinstance(step, int) and step < len(open_reads):
@@ -39,7 +41,7 @@ def test_no_floor_is_above_what_an_open_reader_may_see(steps: list[str | int]) -
 
     for epoch, _ in open_reads:
         epoch.end()
-    assert readers.raise_watermark(applied_hlc, 0.0) == applied_hlc
+    assert readers.raise_watermark(applied_hlc, 0.0).hlc == applied_hlc
 
 
 def test_a_reader_counts_for_a_bounded_time() -> None:
@@ -49,8 +51,8 @@ def test_a_reader_counts_for_a_bounded_time() -> None:
     slow = readers.begin()
     readers.raise_watermark(10, 100.0)
 
-    assert readers.raise_watermark(20, 100.0 + _LEASE_S_MAX - 1) == 10
-    assert readers.raise_watermark(30, 100.0 + _LEASE_S_MAX) == 30
+    assert readers.raise_watermark(20, 100.0 + _LEASE_S_MAX - 1).hlc == 10
+    assert readers.raise_watermark(30, 100.0 + _LEASE_S_MAX).hlc == 30
     slow.end()
 
 
@@ -59,22 +61,53 @@ def test_a_read_that_wakes_the_server_gets_its_whole_lease() -> None:
     readers.raise_watermark(10, 0.0)
 
     with readers.begin():
-        assert readers.raise_watermark(20, 5 * _LEASE_S_MAX) == 10
-        assert readers.raise_watermark(30, 6 * _LEASE_S_MAX - 1) == 10
+        assert readers.raise_watermark(20, 5 * _LEASE_S_MAX).hlc == 10
+        assert readers.raise_watermark(30, 6 * _LEASE_S_MAX - 1).hlc == 10
+
+
+@given(st.lists(st.tuples(st.sampled_from(["begin", "pin", "end", "rise"]), st.integers(0, 3))))
+def test_each_open_read_is_protected_by_the_timestamp_or_by_its_pins(steps):
+    readers, reads = OpenReaders(), []
+    for applied_hlc, (action, number) in enumerate(steps, 1):
+        chosen = reads[number % len(reads)] if reads else None
+        if action == "begin":
+            reads.append([readers.begin_long(), applied_hlc, None])
+        elif action == "pin" and chosen and chosen[2] is None:
+            chosen[2] = [BlobId(bytes([each]) * 16) for each in (number, number, number + 1)]
+            chosen[0].pin(chosen[2])
+        elif action == "end" and chosen:
+            reads.remove(chosen)
+            chosen[0].end()
+        elif action == "rise":
+            watermark = readers.raise_watermark(applied_hlc, 0.0)
+            unpinned = [seen_hlc for _, seen_hlc, pins in reads if pins is None]
+            assert watermark.hlc <= min(unpinned) if unpinned else watermark.hlc == applied_hlc
+            assert all(watermark.oldest_hlc <= seen_hlc for _, seen_hlc, _ in reads)
+            assert set(watermark.pinned) == {each for *_, pins in reads for each in pins or ()}
+
+
+def test_pins_expire_with_the_lease_of_their_read() -> None:
+    readers, blob_id = OpenReaders(_LEASE_S_MAX), BlobId(bytes(16))
+    with readers.begin_long() as early, readers.begin_long() as late:
+        early.pin([blob_id])
+        assert readers.raise_watermark(10, 0.0).pinned == (blob_id,)
+        assert readers.raise_watermark(20, _LEASE_S_MAX) == Watermark.at(20)
+        late.pin([blob_id])
+        assert readers.raise_watermark(30, _LEASE_S_MAX) == Watermark.at(30)
 
 
 class _Lease:
     def __init__(self) -> None:
-        self.floors: list[int] = []
+        self.floors: list[Watermark] = []
         self.is_broken = False
 
-    def publish(self, watermark_hlc: int) -> None:
+    def publish(self, watermark: Watermark) -> None:
         if self.is_broken:
             raise StorageFullError("full")
-        self.floors.append(watermark_hlc)
+        self.floors.append(watermark)
 
 
-def test_a_stream_keeps_the_floor_down_until_it_is_closed() -> None:
+def test_a_stream_pins_its_blobs_until_it_is_closed() -> None:
     """What is read at once doesn't; a publication that fails is made up for by the next."""
     world = World()
     lease = _Lease()
@@ -94,4 +127,6 @@ def test_a_stream_keeps_the_floor_down_until_it_is_closed() -> None:
     world.run(scenario())
 
     before, during, after = lease.floors
-    assert before == during < after
+    assert before.hlc == during.oldest_hlc < during.hlc
+    assert during.pinned == tuple(world.blobs.finished)
+    assert after == Watermark.at(during.hlc)

@@ -17,6 +17,7 @@ from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.model.records import ClusterNode, NodeState
+from rucket.model.watermark import Watermark
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -58,7 +59,7 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
 
     blob_id = await tasks.run_blocking(write, blobs, b"data")
     assert read(others, blob_id) == b"data"
-    assert await tasks.run_blocking(members.peers[0].watermark_hlc) == 0
+    assert await tasks.run_blocking(members.peers[0].watermark) == Watermark.at(0)
     assert [job.name for job in keeping.jobs] == ["repair", "surplus"]
     for job in keeping.jobs:
         assert max([(await job.step()).pause_s for _ in range(3)]) >= 1

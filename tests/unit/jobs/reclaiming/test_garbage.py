@@ -14,13 +14,14 @@ from rucket.model.errors import DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.names import BlobId
+from rucket.model.watermark import Watermark
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
 from rucket.service.gc_watermark import publish_watermark
-from rucket.service.reading import ContentStream
-from rucket.service.s3.objects import Deletion, delete_object
+from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.s3.objects import Deletion, delete_object, open_object
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
-from tests.unit.service.actions import put
+from tests.unit.service.actions import finder, put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World
 
@@ -41,12 +42,13 @@ class _Floor:
 
     def __init__(self) -> None:
         self.hlc: int | None = None
+        self.pinned: tuple[BlobId, ...] = ()
 
-    def publish(self, watermark_hlc: int) -> None:
-        self.hlc = watermark_hlc
+    def publish(self, watermark: Watermark) -> None:
+        self.hlc, self.pinned = watermark.hlc, watermark.pinned
 
-    def lowest(self) -> int | None:
-        return self.hlc
+    def lowest(self) -> Watermark | None:
+        return None if self.hlc is None else Watermark(self.hlc, 0, self.pinned)
 
 
 def _applied(world: World) -> int:
@@ -218,6 +220,48 @@ def test_a_failing_device_is_reported_until_its_garbage_is_removed(world, monkey
     assert [each.reason for each in collector.holds()] == ["failing"]
 
     assert (world.run(collector.step()), collector.holds()) == (1, [])
+
+
+def test_a_slow_download_keeps_only_the_blobs_of_its_range(world):
+    floor = _Floor()
+    collector = GarbageCollector(world.gateway, floor.lowest)
+    world.put_of_blobs("key", [content(2 * MIB, salt=number) for number in range(4)])
+    blob_ids = list(world.blobs.finished)
+
+    async def collect():
+        await publish_watermark(world.gateway, floor)
+        while await collector.step():
+            pass
+
+    async def scenario():
+        span = ByteSpan(3 * MIB, 3 * MIB)
+        opened = await open_object(world.gateway, finder(world, "key"), lambda _: span)
+        await _put_and_delete(world, "key")
+        await _put_and_delete(world, "unrelated")
+        await collect()
+        await collect()  # The horizon has passed the collector's own commit and now stands still.
+        assert list(world.blobs.finished) == blob_ids[1:3]
+        data = b"".join([bytes(piece) async for piece in opened.body])
+        assert data == content(2 * MIB, salt=1)[MIB:] + content(2 * MIB, salt=2)
+        await world.close(opened)
+        await collect()
+
+    world.run(scenario())
+    assert not world.blobs.finished
+
+
+def test_garbage_that_stays_pinned_is_reported_as_a_hold(world, monkeypatch):
+    floor = _Floor()
+    collector = GarbageCollector(world.gateway, floor.lowest)
+    world.run(_put_and_delete(world, "key"))
+    monkeypatch.setattr(garbage, "physical_ms_of", lambda hlc: hlc * 3_600_000)
+    world.make_bucket("an-hour-later")
+    floor.hlc, floor.pinned = _applied(world), tuple(world.blobs.finished)
+
+    assert [world.run(collector.step()) for _ in range(2)] == [0, 0]
+    assert [each.detail for each in collector.holds()] == [
+        "downloads or copies still need 1 deleted blobs"
+    ]
 
 
 def test_a_long_read_is_reported_as_a_hold(world):

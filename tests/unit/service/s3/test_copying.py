@@ -132,7 +132,7 @@ def test_a_copy_of_parts_shares_their_blobs(world: World) -> None:
     assert copy.etag == again.etag == hashlib.md5(data).hexdigest()
     assert not find(world, "copy").parts
     assert bytes_read == world.blobs.bytes_read == len(data)
-    assert len(world.blobs.finished) == 1
+    assert len(world.blobs.finished) == 2
     assert world.run(read(world, "copy")) == data
     assert world.is_at_rest()
 
@@ -238,7 +238,7 @@ def _copy_part(world: World, name: UploadName, number: int, span: ByteSpan | Non
 SPANS = {
     "inline": (500, ByteSpan(100, 300)),
     "inline whole": (500, None),
-    "blob": (3 * MIB, ByteSpan(1000, 2 * MIB + 1)),
+    "blob": (3 * MIB, ByteSpan(1000, 3 * MIB - 1001)),
     "blob whole": (3 * MIB, None),
     "empty": (0, None),
 }
@@ -270,6 +270,89 @@ def test_a_copied_part_is_those_bytes(world: World, size_bytes: int, span: ByteS
     assert world.run(read(world, "assembled")) == expected
     assert len(world.blobs.finished) == (1 if 0 < size_bytes < 1000 else blob_count)
     assert world.is_at_rest()
+
+
+def _assemble(world: World, span: ByteSpan) -> None:
+    """Replaces the source with a copy of one of its ranges."""
+    name = _upload(world)
+    requested = [RequestedPart(1, _copy_part(world, name, 1, span).etag)]
+    world.run(complete_upload(world.gateway, name, requested, WriteCondition(), lambda *_: None))
+    world.run(_copy(world, "assembled", "source"))
+
+
+def _stored_bytes(world: World) -> int:
+    world.run(collect_garbage(world.gateway))
+    return sum(map(len, world.blobs.finished.values()))
+
+
+@pytest.mark.parametrize("offset", [0, 500, 2 * MIB - 1, 4 * MIB - 2])
+def test_a_small_part_does_not_keep_the_blobs_of_a_deleted_source(world, offset):
+    """The upload stays open, and the range lies in one blob or crosses into the next."""
+    world.put_of_blobs("source", [content(2 * MIB), content(2 * MIB, salt=1)])
+
+    _copy_part(world, _upload(world), 1, ByteSpan(offset, 2))
+    world.run(delete_object(world.gateway, world.bucket, Deletion("source")))
+
+    assert _stored_bytes(world) == 2
+
+
+@pytest.mark.parametrize("keeps_start", [True, False])
+def test_a_chain_of_part_copies_does_not_add_up_unused_data(world, keeps_start):
+    data = content(100_000)
+    world.run(put(world, "source", data))
+
+    for _ in range(8):
+        size_bytes = len(data) * 9 // 10
+        span = ByteSpan(0 if keeps_start else len(data) - size_bytes, size_bytes)
+        _assemble(world, span)
+        data = data[span.offset : span.end]
+        assert _stored_bytes(world) <= 1.25 * len(data)
+    assert world.run(read(world, "source")) == data
+
+
+def test_a_small_extent_of_a_large_blob_is_not_shared_on_its_own(world):
+    world.put_of_blobs("source", [content(100_000), content(20_000)])
+    _assemble(world, ByteSpan(0, 100_001))
+    assert _stored_bytes(world) == 120_000
+
+    _assemble(world, ByteSpan(100_000, 1))
+
+    assert _stored_bytes(world) == 1
+
+
+@pytest.mark.parametrize("span", [ByteSpan(10_000, 10_000), ByteSpan(15_000, 100_000)])
+def test_a_part_shares_the_blobs_that_it_nearly_fills(world, span):
+    world.put_of_blobs("source", [content(10_000, salt=number) for number in range(20)])
+
+    _copy_part(world, _upload(world), 1, span)
+
+    assert len(world.blobs.finished) == 20
+
+
+@pytest.mark.parametrize("is_part", [True, False])
+def test_a_paced_copy_protects_only_the_blobs_that_it_reads(world, is_part):
+    world.put_of_blobs("source", [content(10_000, salt=number) for number in range(3)])
+    blob_ids, name, watermarks = tuple(world.blobs.finished), _upload(world), set()
+
+    async def pace(*_, **__):
+        watermark = world.gateway.readers.raise_watermark(1 << 62, 0.0)
+        watermarks.add((watermark.hlc, watermark.pinned))
+
+    source = finder(world, "source")
+    if is_part:
+        plan = PartPlan(name, 1, lambda _: ByteSpan(10_000, 20_000), Crc32)
+        world.run(copy_part(world.gateway, source, plan, pace=pace))
+    else:
+        plan = CopyPlan(metadata_of(DESCRIPTION, OWNER_ID), Crc32)
+        condition = WriteCondition()
+        world.run(
+            copy_object(
+                world.gateway, source, world.bucket, "copy", lambda _: plan, condition, pace=pace
+            )
+        )
+
+    assert watermarks == {(1 << 62, blob_ids[1:] if is_part else blob_ids)}
+    assert not world.gateway.readers.raise_watermark(1 << 62, 0.0).pinned
 
 
 def test_a_whole_object_is_copied_without_reading_it(world: World) -> None:

@@ -266,7 +266,7 @@ _COMMON: Final = {
     "storage.devices": "*",
     "storage.encryption": "enabled key_file",
     "machine": "disks",
-    "auth": "access_key secret_key",
+    "auth": "access_key secret_key allow_weak_keys",
     "console": "*",
     "metrics": "*",
     "logging": "*",

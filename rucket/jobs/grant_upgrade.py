@@ -23,7 +23,7 @@ POLL_INTERVAL_S: Final = 1.0
 _PAUSE_FACTOR: Final = 100
 """The pause after a scan that found nothing, as a multiple of its duration."""
 
-_PAUSE_S_MAX: Final = 600.0
+_PAUSE_S_MAX: Final = 60.0
 
 _logger = logging.getLogger(__name__)
 
@@ -36,17 +36,24 @@ async def watch_legacy_grants(context: ServiceContext) -> NoReturn:
         with context.index.snapshot() as snapshot:
             epoch = authorization_epoch(snapshot)
             is_due = epoch != scanned_epoch and may_bind_grants(context.settings, snapshot)
-        if is_due and (context.cluster is None or context.cluster.is_leader):
-            started_s = context.clock.monotonic_s()
-            try:
+        try:
+            if is_due and await _is_leader(context):
+                started_s = context.clock.monotonic_s()
                 if count := await bind_legacy_grants(context):
                     _logger.info("Bound the grants of %d policies to the IDs of principals.", count)
                 else:
                     scanned_epoch = epoch
                     duration_s = context.clock.monotonic_s() - started_s
                     await context.tasks.sleep(min(duration_s * _PAUSE_FACTOR, _PAUSE_S_MAX))
-            except OperatingError as error:
-                error_reporter.report(error)
-            except S3Error as error:
-                error_reporter.report(OperatingError(str(error)))
+        except OperatingError as error:
+            error_reporter.report(error)
+        except S3Error as error:
+            error_reporter.report(OperatingError(str(error)))
         await next_change_poll(context.tasks, POLL_INTERVAL_S)
+
+
+async def _is_leader(context: ServiceContext) -> bool:
+    if context.cluster is None:
+        return True
+    view = await context.cluster.view()
+    return view.leader == view.node

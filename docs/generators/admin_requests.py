@@ -530,7 +530,8 @@ SECTIONS: Final[dict[str, list[Route]]] = {
                 "Starts a "
                 "[comparison]"
                 "(../guides/regions.md#comparing-and-repairing-regions) "
-                "with all regions and returns a `token`."
+                "with all regions and returns a `token`. Every region also reads its stored data, "
+                "at up to `max_bytes_per_s`, unless `data` is false."
             ),
             None,
         ),
@@ -539,7 +540,8 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             (
                 "Returns the `result` of the last comparison, and the details for each of the "
                 "`regions`. With a token, the result is `running` until a comparison that began "
-                "after your request has finished or failed. Only `equal` means success."
+                "after your request has finished or failed. Only `equal` means success. It "
+                "covers the stored data only if `is_data_read` is true, which needs a token."
             ),
             None,
         ),

@@ -44,7 +44,10 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         us_s3.put_object(Bucket="bucket", Key="deleted", Body=b"x")
         wait_until(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
         assert _keys(ap_s3) == ["deleted"]
-        assert "The stored data was not read" in _geo(us, "verify").stderr
+        unread = _geo(us, "verify", "--no-data")
+        assert unread.returncode == 4
+        assert "metadata equal" in unread.stdout
+        assert "The stored data was not read" in unread.stderr
 
         ap.stop()
         us_s3.put_object(Bucket="bucket", Key="large", Body=large)
@@ -60,6 +63,8 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         (eu, _), (ap, ap_s3) = start(NAMES[1:], entries[1:])
         wait_until(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")
         assert ap_s3.get_object(Bucket="bucket", Key="large")["Body"].read() == large
-        wait_until(lambda: "equal (" in _geo(ap, "status").stdout, "the status shows the result")
+        wait_until(
+            lambda: "metadata equal (" in _geo(ap, "status").stdout, "the status shows the result"
+        )
         metric = 'rucket_region_comparison_result{region="ap-south-1",result="equal"} 1'
         wait_until(lambda: metric in eu.metrics(), "the metrics show the result")

@@ -86,7 +86,7 @@ def test_every_kind_of_version_returns_after_a_device_is_lost(tmp_path):
     disks = {name: [tmp_path / f"{name}-{number}" for number in (0, 1)] for name in NAMES}
     settings = {}
     for number, name in enumerate(NAMES):
-        devices = [{"path": str(each)} for each in disks[name] if not each.mkdir()]
+        devices = [{"path": str(each)} for each in disks[name]]
         storage = {"devices": devices, **_encryption(str(number + 1), is_enabled=bool(number))}
         settings[name] = {"storage": storage}
     regions = Regions(tmp_path, settings)
@@ -95,7 +95,7 @@ def test_every_kind_of_version_returns_after_a_device_is_lost(tmp_path):
         expected = _fill(clients[0])
         for name, s3 in zip(NAMES, clients, strict=True):
             server = regions.servers[name]
-            assert _run(server, "geo", "verify", "--data").returncode == 0
+            assert _run(server, "geo", "verify").returncode == 0
             listing = s3.list_object_versions(Bucket="bucket")["Versions"]
             server.stop()
             for path in _blob_files(disks[name][0]):
@@ -135,7 +135,7 @@ def test_damage_is_found_by_reads_the_scrubber_and_verify(tmp_path):
         await_refetch(2)
 
         damage(local)
-        verified = _run(other, "geo", "verify", "--data", "--rate-limit", "8MiB", "-f", "json")
+        verified = _run(other, "geo", "verify", "--rate-limit", "8MiB", "-f", "json")
         assert [each["damaged"] for each in json.loads(verified.stdout)["data"]] == [0, 1]
         assert verified.returncode == 0
         await_refetch(3)
@@ -150,7 +150,7 @@ def test_damage_is_found_by_reads_the_scrubber_and_verify(tmp_path):
         damage(local)
         damage(other)
         for server in (local, other):
-            verified = _run(server, "geo", "verify", "--data")
+            verified = _run(server, "geo", "verify")
             assert verified.returncode == 1
             assert "the data is also lost there" in " ".join(verified.stdout.split())
         wait_until(lambda: "has lost object data" in _run(local, "admin", "problems").stdout)
@@ -182,10 +182,10 @@ def test_a_cluster_refetches_an_object_with_too_few_fragments(tmp_path, has_data
             for path in _blob_files(cluster.servers[name].data_dir):
                 path.unlink()
 
-        verified = _run(remote, "geo", "verify", "-f", "json")
+        verified = _run(remote, "geo", "verify", "--no-data", "-f", "json")
 
         assert [each["damaged"] for each in json.loads(verified.stdout)["data"]] == [0, 1]
-        assert verified.returncode == 0
+        assert verified.returncode == 4
         assert _run(remote, "geo", "verify", "--data").returncode == 0
         remote.stop()
         assert _get(s3, "key") == _body("key")

@@ -14,8 +14,9 @@ from botocore.exceptions import ClientError
 
 from tests.functional.previous_release import unpack_release
 from tests.support.clients import boto_client
+from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.regions import NAMES, Regions, rucket_output
+from tests.support.regions import NAMES, Regions
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -121,7 +122,8 @@ def test_regions_replicate_in_both_directions_during_an_upgrade(
             client.delete_object(**name, BypassGovernanceRetention=True)
         assert sum(key.startswith(prefix) for key in regions.await_same("shared")) == 6
         for server in regions.servers.values():
-            assert "equal" in rucket_output("geo", "verify", "-e", server.endpoint)
+            verified = run_rucket("geo", "verify", "--no-data", "-e", server.endpoint)
+            assert "metadata equal" in verified.stdout
 
     with ExitStack() as stack:
         first, _ = regions.start(stack)

@@ -24,6 +24,7 @@ from rucket.cli.geo.comparison import (
     PREFIX,
     RESOLVE_EPILOG,
     VERIFY_EPILOG,
+    describe_metadata_result,
     format_time,
     resolve,
     verify,
@@ -140,8 +141,9 @@ def _permissions(peer: dict[str, Any]) -> str:
 
 def _last_comparison(peer: dict[str, Any]) -> str:
     comparison = peer.get("comparison", {})  # Earlier releases do not report comparisons.
-    result, time_ms = comparison.get("result", "unknown"), comparison.get("compared_ms")
-    return f"{result} ({format_time(time_ms)})" if time_ms else str(result)
+    result = describe_metadata_result(comparison.get("result", "unknown"))
+    time_ms = comparison.get("compared_ms")
+    return f"{result} ({format_time(time_ms)})" if time_ms else result
 
 
 app.command(epilog=VERIFY_EPILOG)(verify)

@@ -22,8 +22,8 @@ PREFIX: Final = "/_geo"
 
 VERIFY_EPILOG: Final = """\b
   rucket geo verify
-  rucket geo verify --timeout 7200 -f json
-  rucket geo verify --data --rate-limit 50MiB     also read all stored data
+  rucket geo verify --rate-limit 50MiB -f json
+  rucket geo verify --no-data     compare only the metadata, which is faster
 """
 
 RESOLVE_EPILOG: Final = """\b
@@ -36,11 +36,12 @@ _POLL_INTERVAL_S: Final = 0.5
 _TIMEOUT_S: Final = 600
 _EXIT_CODES: Final = {"equal": 0, "different": 1, "undecided": 1}
 _EXIT_UNKNOWN: Final = 3
+_EXIT_DATA_NOT_READ: Final = 4
 _RATE_BYTES_MIN: Final = 64 * 1024
 _MIB: Final = 1024 * 1024
 _DATA_NOT_READ: Final = (
     "The stored data was not read and may be damaged. Before you remove a region, run "
-    "`rucket geo verify --data`."
+    "`rucket geo verify`."
 )
 
 TimeoutOption = Annotated[
@@ -71,27 +72,30 @@ def verify(
     common: CommonOptions,
     reads_data: Annotated[
         bool,
-        typer.Option("--data", help="Also read all data in each region, and check its digests."),
-    ] = False,
+        typer.Option(
+            "--data/--no-data", help="Read all data in each region, and check its digests."
+        ),
+    ] = True,
     rate_limit: Annotated[
         str | None,
         typer.Option(
             metavar="SIZE",
-            help="Data that each region reads per second with --data, such as 50MiB.",
+            help="Data that each region reads per second, such as 50MiB.",
         ),
     ] = None,
 ) -> None:
     """Compare this region with all other regions, and repair the differences.
 
-    Each region also checks that the data of its objects exists, and fetches lost data from the
-    other regions. Only --data finds damage inside that data.
+    Each region also reads the data of all its objects, and fetches lost or damaged data from the
+    other regions.
 
-    Exits with 0 if the regions are equal afterwards, and with 1 if differences remain. Exits with 3
-    if the result is unknown, for example because a region is unreachable or runs an older release.
+    Exits with 0 if the regions are equal afterwards and can read every object, and with 1 if
+    differences remain. Exits with 3 if the result is unknown, for example because a region is
+    unreachable or runs an older release. With --no-data, exits with 4 instead of 0.
     """
     if rate_limit is not None and not reads_data:
-        raise typer.BadParameter("--rate-limit applies only together with --data")
-    body = {"data": True, "max_bytes_per_s": _parse_rate(rate_limit)} if reads_data else {}
+        raise typer.BadParameter("--rate-limit cannot be used with --no-data")
+    body = {"data": reads_data, "max_bytes_per_s": _parse_rate(rate_limit)}
     client = common.connect()
     try:
         view = _compare(client, "verify", body, timeout_s)
@@ -99,6 +103,8 @@ def verify(
         typer.echo(f"rucket: the result is unknown: {error}", err=True)
         raise typer.Exit(_EXIT_UNKNOWN) from error
     _report(view, common.output, reads_data=reads_data)
+    is_unproven = view["result"] == "equal" and not reads_data
+    raise typer.Exit(_EXIT_DATA_NOT_READ if is_unproven else _exit_code(view))
 
 
 def resolve(
@@ -130,8 +136,8 @@ def resolve(
 ) -> None:
     """Keep or delete the versions that `rucket geo verify` reports as undecided.
 
-    Other versions are not affected. The regions are then compared again, with the same output and
-    exit codes as for `rucket geo verify`.
+    Other versions are not affected. The regions then compare their metadata again, but read no
+    data. Exits with 0 if the metadata is equal, with 1 if it is not, and with 3 if that is unknown.
     """
     named = {"bucket": bucket, "key": key, "version_id": version_id}
     scope = {field: value for field, value in named.items() if value is not None}
@@ -152,13 +158,23 @@ def resolve(
     view = _compare(client, "resolve", {"action": action.value, **scope, **consent}, timeout_s)
     if view["result"] == "undecided":
         # A pass in the other direction may have finished before the decision took effect.
-        view = _compare(client, "verify", {}, timeout_s)
+        view = _compare(client, "verify", {"data": False}, timeout_s)
     _report(view, common.output)
+    raise typer.Exit(_exit_code(view))
 
 
 def format_time(time_ms: int) -> str:
     """Formats a Unix time in milliseconds."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
+
+
+def describe_metadata_result(result: str) -> str:
+    """Returns the result of a comparison that has not read the stored data."""
+    return "metadata equal" if result == "equal" else result
+
+
+def _exit_code(view: Any) -> int:
+    return _EXIT_CODES.get(view["result"], _EXIT_UNKNOWN)
 
 
 def _parse_rate(limit: str | None) -> int:
@@ -209,7 +225,9 @@ def _report(view: Any, output: Format, *, reads_data: bool = False) -> None:
     else:
         columns: dict[str, Column] = {
             "compared with": "name",
-            "result": "result",
+            "result": (
+                "result" if reads_data else lambda peer: describe_metadata_result(peer["result"])
+            ),
             "rows": lambda peer: f"{peer['compared']:,}",
             "repaired": lambda peer: f"{peer['repaired']:,}",
             "not repaired": lambda peer: f"{peer['unrepaired']:,}",
@@ -233,7 +251,6 @@ def _report(view: Any, output: Format, *, reads_data: bool = False) -> None:
                 "\nThe result is unknown, because the comparison is still running. Run the command "
                 "again with a longer --timeout."
             )
-    raise typer.Exit(_EXIT_CODES.get(view["result"], _EXIT_UNKNOWN))
 
 
 def _print_data(regions: list[Any]) -> None:

@@ -97,7 +97,7 @@ class VerifyRequest(msgspec.Struct, frozen=True):
         max_bytes_per_s: The read rate limit in each region, or 0 for no limit.
     """
 
-    data: bool = False
+    data: bool = True
     max_bytes_per_s: Annotated[int, msgspec.Meta(ge=0, le=2**62)] = 0
 
 
@@ -117,6 +117,9 @@ class ResolveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 async def request_comparison(context: ServiceContext, request: VerifyRequest | None = None) -> str:
     """Starts a comparison with every peer, and returns the token for `view_comparison`.
+
+    Args:
+        request: The operator's options. Without a request, the regions compare only their metadata.
 
     Raises:
         InvalidRequest: No other regions are configured, or the data cannot be checked yet.

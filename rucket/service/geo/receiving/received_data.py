@@ -74,7 +74,7 @@ async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMe
     if sum(sizes) != len(data):
         raise RegionRejectedError(
             f"an encrypted object arrived with {len(data)} bytes instead of {sum(sizes)}. Run "
-            "`rucket geo verify --data` in the sending region"
+            "`rucket geo verify` in the sending region"
         )
     extents: list[Extent] = []
     start = 0

@@ -84,12 +84,11 @@ def test_an_operator_previews_a_conversion_follows_it_and_checks_disks(tmp_path:
             lambda: cluster.view("one")["cluster_version"] == NEWEST_CLUSTER_VERSION,
             "the new cluster has activated its version",
         )
-        # From then on, the disk counts come from the index, where the nodes must first store them.
-        wait_until(
-            lambda: (after := preview()["after"])["large_objects"] == "8+4" and after["usable"],
-            "all nodes have reported their disks",
+        # The nodes may not have stored their disk counts yet, but no default may replace them.
+        plan = wait_until(
+            lambda: (found := preview())["after"]["usable"] and found, "all nodes respond"
         )
-        plan = preview()
+        assert plan["after"]["large_objects"] == "8+4"
         assert (plan["pending_bytes"], plan["stored_change_bytes"]) == (8 * MIB, -12 * MIB)
         before, after = (plan[each]["usable"]["total_bytes"] for each in ("before", "after"))
         assert after == pytest.approx(2 * before, rel=0.01)

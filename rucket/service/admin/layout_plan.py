@@ -106,7 +106,13 @@ async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
     current = _unit(is_per_disk=before.policy.is_per_disk)
     changed = (units[it.name] for it in before.nodes if units.get(it.name, current) != current)
     unit = unit or next(changed, current)
-    after = _map_for(before, unit, statuses if version < SLOTS_VERSION else {})
+    # A row counts one disk until its node reports. A node declares its settings after that report.
+    unreported = {
+        it.name: statuses.get(it.name)
+        for it in before.nodes
+        if version < SLOTS_VERSION or (it.disk_count == 1 and it.name not in declared)
+    }
+    after = _map_for(before, unit, unreported)
     voters = [each.name for each in (await cluster.view()).voters]
     sizes = await _large_bytes_by_layout(context)
     pending = {

@@ -189,7 +189,7 @@ class Fetched(_Message, frozen=True, tag=16):
         checkpoint: The position of a checkpoint to install, if the WAL does not reach back far
             enough.
         trouble: Why the request cannot be served. The requesting node logs this message.
-        landmarks: Accompany an anchor or a checkpoint (`rucket.cluster.log.landmarks`).
+        landmarks, samples: Accompany an anchor or a checkpoint (`rucket.cluster.log.landmarks`).
     """
 
     after: int
@@ -198,6 +198,7 @@ class Fetched(_Message, frozen=True, tag=16):
     checkpoint: int = 0
     trouble: str = ""
     landmarks: tuple[Tip, ...] = ()
+    samples: tuple[Tip, ...] = ()
 
 
 class FetchCheckpoint(_Message, frozen=True, tag=18):

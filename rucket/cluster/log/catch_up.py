@@ -220,7 +220,8 @@ class CatchUp:
                     "“A node with a different history” in disaster-recovery.md"
                 )
                 return None
-            await self._inherit_landmarks(fetched)
+            if self._landmarks is not None:
+                await self._landmarks.replace(fetched.landmarks, fetched.samples)
             self.problem = ""
             self._request_snapshot(name, fetched.checkpoint)
             return None
@@ -251,23 +252,24 @@ class CatchUp:
                 f"the received commands end at position {self._commands.last}, but should end at "
                 f"position {fetched.anchor.sequence_number}",
             )
-        await self._inherit_landmarks(fetched)
+        if self._landmarks is not None:
+            await self._landmarks.add(fetched.landmarks, fetched.samples)
         self._requested_s = 0.0
         return CatchUpPosition(fetched.anchor, name)
 
     async def _has_other_history(self, offer: Fetched) -> bool:
         """Compares the contents of a command, because two histories can have equal timestamps."""
-        passed = [tip for tip in offer.landmarks if tip.sequence_number <= self._commands.last]
+        offered = (*offer.landmarks, *offer.samples)
+        passed = {
+            it.sequence_number: it for it in offered if it.sequence_number <= self._commands.last
+        }
         if not passed:
             return False
-        own = await self._tasks.run_blocking(
-            read_tip, self._disk, self._paths.log, passed[-1].sequence_number
-        )
-        return own is not None and tips_conflict(own, passed[-1])
-
-    async def _inherit_landmarks(self, fetched: Fetched) -> None:
+        logged = await self._tasks.run_blocking(read_tip, self._disk, self._paths.log, max(passed))
+        own = [] if logged is None else [logged]
         if self._landmarks is not None:
-            await self._landmarks.add(fetched.landmarks)
+            own += (*self._landmarks.tips, *self._landmarks.samples)
+        return any(tips_conflict(tip, passed.get(tip.sequence_number, tip)) for tip in own)
 
     def _request_snapshot(self, name: str, position: int) -> None:
         if self._snapshot is None or self._snapshot.position != position:
@@ -347,7 +349,8 @@ class CatchUp:
 
     def _respond(self, name: str, response: Fetched) -> None:
         if self._landmarks is not None and (response.checkpoint or response.anchor is not None):
-            response = replace(response, landmarks=self._landmarks.tips)
+            landmarks = self._landmarks
+            response = replace(response, landmarks=landmarks.tips, samples=landmarks.samples)
         self._host.send(name, response)
 
     def _may_replace_replay(self, checkpoint: int) -> bool:
@@ -372,6 +375,9 @@ class CatchUp:
             return Fetched(request.after, (), trouble=str(error))
         if position <= request.after or position + 1 < start:
             return Fetched(request.after, (), trouble=_NO_CHECKPOINT)
+        if self._landmarks is not None:  # The requester's WAL will start after the checkpoint.
+            last = self._commands.tip.sequence_number
+            self._landmarks.take_samples(range(start, position + 1), last)
         return Fetched(request.after, (), checkpoint=position)
 
     async def serve_checkpoint_chunk(self, name: str, request: FetchCheckpoint) -> None:

@@ -191,7 +191,9 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._leader_contact_s = ports.clock.monotonic_s()
         self._has_seen_leader = False
         self._has_leader_message = False  # Whether a leader sent a message before this node joined.
-        self._landmarks = Landmarks(ports.disk, ports.raft_log_directory, ports.tasks)
+        self._landmarks = Landmarks(
+            ports.disk, ports.raft_log_directory, ports.paths.log, ports.tasks
+        )
         self._catch_up = CatchUp(
             self,
             self._commands,
@@ -366,7 +368,9 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     @override
     def discard_before(self, sequence_number: int) -> None:
-        self._commands.log.discard_before(sequence_number)
+        if dropped := self._commands.log.discardable(sequence_number):
+            self._landmarks.take_samples(dropped, self._commands.tip.sequence_number)
+            self._commands.log.discard_before(dropped.stop)
 
     def close(self) -> None:
         """Stops listening and closes the files."""

@@ -575,6 +575,11 @@ class Wal(Log):
     def observe(self, hlc: int) -> None:
         self._hlc.observe(HlcTimestamp(hlc))
 
+    def discardable(self, sequence_number: int) -> range:
+        """Returns the sequence numbers of the records that `discard_before` would remove."""
+        starts = [segment.header.first_sequence_number for segment in self._segments]
+        return range(starts[0], max((it for it in starts if it <= sequence_number), default=0))
+
     def size_bytes(self) -> int:
         """Returns the disk space that the segments occupy."""
         return sum(segment.size_bytes for segment in self._segments)

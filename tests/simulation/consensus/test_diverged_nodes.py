@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rucket.cluster.log import landmarks
 from rucket.model.errors import OperatingError
 from rucket.state.rows import find_object
 from tests.simulation.consensus import sabotage
-from tests.simulation.consensus.cluster import BUCKET_ID, run_scenario, short_journals
+from tests.simulation.consensus.cluster import BUCKET_ID, replaced, run_scenario, short_journals
 from tests.simulation.consensus.steps import (
     begin_cluster,
     restore_disk,
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 LOST_COUNT = 10
 _AWAY_S = 1e6
+_BRANCH_LENGTH_MAX = 200
+_BRANCH_AHEAD_MS = 20_000
 
 
 @dataclass(frozen=True)
@@ -46,6 +49,8 @@ class Fork:
         is_clock_ahead: whether a clock error made both histories use the same timestamps.
         node_count: with four nodes, a learner diverges too. With five, two voters do.
         is_learner_alone: whether only that learner returns.
+        is_branch_trimmed: whether the first history continues until its logs have dropped the fork.
+            Its last timestamp is then later than the start of the second history.
     """
 
     later_count: int
@@ -55,6 +60,7 @@ class Fork:
     is_clock_ahead: bool = False
     node_count: int = 3
     is_learner_alone: bool = False
+    is_branch_trimmed: bool = False
 
 
 FORKS = {
@@ -80,6 +86,11 @@ def _leader(nodes: list[Node]) -> Node | None:
     return next((node for node in nodes if node.log is not None and node.log.is_leader), None)
 
 
+def _leap(nodes: list[Node], duration_ms: int) -> None:
+    for node in nodes:
+        node.machine.clock.leap(duration_ms)
+
+
 async def _elect_again(tasks: SimulatedTasks, nodes: list[Node]) -> None:
     leader = _leader(nodes)
     term = leader.log._raft_log.term
@@ -99,21 +110,24 @@ async def _fork(
     *absent, restored = majority
     diverged = [node for node in nodes if node not in majority]
     if fork.is_clock_ahead:
-        for node in nodes:
-            node.machine.clock.leap(3_600_000)
+        _leap(nodes, 3_600_000)
     await write_all(tasks, first, range(1, 4))
     if fork.is_clock_ahead:
-        for node in nodes:
-            node.machine.clock.leap(-3_600_000)
+        _leap(nodes, -3_600_000)
     await tasks.sleep(0.5)
     for node in absent:
         cluster.part(node)
     snapshot = snapshot_disk(restored)
     for _ in range(fork.is_term_reused + fork.extra_terms):
         await _elect_again(tasks, [restored, *diverged])
+    if fork.is_branch_trimmed:
+        _leap(nodes, _BRANCH_AHEAD_MS)
+        await _outrun_logs(tasks, diverged, 50, first_value=1000)
     await write_all(tasks, first, range(101, 101 + LOST_COUNT))
     await run_until(tasks, lambda: all(value_at(node, "x") == "110" for node in diverged))
     await tasks.sleep(5.5)  # The nodes save what they know about the restored voter's Raft log.
+    if fork.is_branch_trimmed:
+        _leap(nodes, -_BRANCH_AHEAD_MS)
 
     cluster.blocked.clear()
     for node in diverged:
@@ -206,7 +220,9 @@ def test_no_node_stops_until_a_majority_confirms_one_history() -> None:
     run_scenario(0, scenario)
 
 
-async def _outrun_logs(tasks: SimulatedTasks, nodes: list[Node], position: int) -> str:
+async def _outrun_logs(
+    tasks: SimulatedTasks, nodes: list[Node], position: int, first_value: int = 400
+) -> str:
     """Writes until both logs of each node have dropped a position. Returns the last value."""
 
     def has_position(node: Node) -> bool:
@@ -214,7 +230,7 @@ async def _outrun_logs(tasks: SimulatedTasks, nodes: list[Node], position: int) 
         in_raft_log = raft_log.sequence_number_at(raft_log.first_index) <= position
         return in_raft_log or node.log.first_sequence_number() <= position + 1
 
-    for first in range(400, 1000, 20):
+    for first in range(first_value, first_value + 600, 20):
         await write_all(tasks, nodes[0], range(first, first + 20))
         await tasks.sleep(1.0)
         if not any(map(has_position, nodes)):
@@ -247,6 +263,42 @@ def test_a_diverged_node_that_is_far_behind_keeps_its_metadata(case: str) -> Non
         run_scenario(0, scenario)
 
 
+def _run_long_branch(*, has_samples: bool) -> None:
+    """The diverged node's own logs have dropped the fork, and no timestamps conflict."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        fork = Fork(30, is_term_reused=False, is_branch_trimmed=True)
+        majority, (diverged,) = await _fork(cluster, tasks, fork)
+        await tasks.sleep(_BRANCH_AHEAD_MS / 1000)
+        await _outrun_logs(tasks, majority, _BRANCH_LENGTH_MAX)
+        for node in majority:
+            node.process.kill()  # Empties the cache of recent commands.
+        await run_until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
+        diverged.may_diverge = True
+        diverged.start_unless_running()
+        cluster.blocked.clear()
+        await tasks.sleep(20.0)
+
+        assert cluster.failure is None
+        if cluster.counts["seeded"]:
+            raise DivergedError(f"{diverged.name} has replaced its metadata")
+        assert "different history" in str(diverged.refusal or diverged.log.view().trouble)
+        await write_all(tasks, majority[0], range(301, 303))
+
+    positions = landmarks.sample_positions if has_samples else lambda *_: set()
+    with short_journals(), replaced(landmarks, "sample_positions", positions):
+        run_scenario(0, scenario)
+
+
+def test_a_diverged_node_whose_log_has_dropped_the_fork_keeps_its_metadata() -> None:
+    _run_long_branch(has_samples=True)
+
+
+def test_skipping_the_samples_of_the_history_is_caught() -> None:
+    with pytest.raises(Exception, match="has replaced its metadata"):
+        _run_long_branch(has_samples=False)
+
+
 def test_a_node_that_installs_a_checkpoint_inherits_the_landmarks() -> None:
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         await begin_cluster(cluster, tasks)
@@ -256,14 +308,15 @@ def test_a_node_that_installs_a_checkpoint_inherits_the_landmarks() -> None:
         absent.go_away(_AWAY_S)
         await _elect_again(tasks, others)
         value = await _outrun_logs(tasks, others, 50)
-        landmarks = _leader(others).log._landmarks.tips
+        source = _leader(others).log._landmarks
 
         absent.start_unless_running()
         await run_until(tasks, lambda: absent.log and value_at(absent, "x") == value)
 
         assert cluster.counts["seeded"] == 1
-        assert len(landmarks) > 1
-        assert set(landmarks) <= set(absent.log._landmarks.tips)
+        assert len(source.tips) > 1
+        assert set(source.tips) <= set(absent.log._landmarks.tips)
+        assert set(source.samples) & set(absent.log._landmarks.samples)
 
     with short_journals():
         run_scenario(0, scenario)

@@ -266,8 +266,6 @@ class ServerSettings(Section):
             if the upload has already ended, as MinIO does.
         minio_tagging_status: respond to ``PutBucketTagging`` with 200 instead of 204, which
             MinIO's JavaScript SDK requires.
-        serves_clients: set this to false while you restore a backup. The server is then not ready,
-            and answers all requests with 503, except administration with the root key.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
@@ -308,7 +306,6 @@ class ServerSettings(Section):
     require_lock_checksums: bool = DEFAULT_API_BEHAVIOR.require_lock_checksums
     idempotent_aborts: bool = DEFAULT_API_BEHAVIOR.idempotent_aborts
     minio_tagging_status: bool = DEFAULT_API_BEHAVIOR.minio_tagging_status
-    serves_clients: bool = True
     tls_cert: Path | None = None
     tls_key: Path | None = None
     cache_percent: int = Field(default=100, ge=1, le=100)

@@ -158,7 +158,6 @@ class ServiceSettings:
         is_one_machine: See `rucket.config.settings.Settings.is_one_machine`.
         node_checksum_key: The key with which nodes compare root keys. Empty without a cluster.
         region_checksum_key: The key with which regions compare root keys. Empty without regions.
-        serves_clients: Whether the server may be ready, and may serve more than administration.
     """
 
     region: str
@@ -198,7 +197,6 @@ class ServiceSettings:
     is_one_machine: bool = field(default=False, kw_only=True)
     node_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
     region_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
-    serves_clients: bool = field(default=True, kw_only=True)
 
     def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available.

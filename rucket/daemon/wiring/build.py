@@ -686,7 +686,6 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         idle_upload_s=settings.storage.lifecycle.idle_upload_s,
         customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
         local_reads=settings.cluster.local_reads,
-        serves_clients=settings.server.serves_clients,
         other_regions=tuple(name for name in settings.geo.addresses if name != local_region),
         signing_regions=" ".join((local_region, *settings.geo.addresses))
         + (" *" if settings.server.any_region else ""),

@@ -6,6 +6,7 @@ import math
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, NamedTuple
 
+from rucket.cluster.gc_watermark import _ReportedWatermark
 from rucket.cluster.log import snapshot_install
 from rucket.database.peers import Peers
 from rucket.jobs.keys import key_rotation
@@ -14,6 +15,7 @@ from rucket.jobs.reclaiming.garbage import GarbageCollector
 from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.messages.region_messages import SentVersion
+from rucket.model.watermark import Watermark
 from rucket.service.admin import master_keys
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.receiving.incoming import IncomingChanges
@@ -40,6 +42,7 @@ from tests.simulation.product.idling import IdlenessError
 from tests.simulation.product.liveness import ExpirationStalledError, SpaceNotReturnedError
 from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
 from tests.simulation.product.rotation import LockedOutError
+from tests.simulation.product.slow_reads import SlowReadError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -68,6 +71,20 @@ def _count_idle_time_against_reads(patch):
         return watermark_hlc
 
     patch(OpenReaders, "raise_watermark", raise_early)
+
+
+def _hold_all_garbage_for_reads(patch):
+    raise_watermark = OpenReaders.raise_watermark
+
+    def raise_to_oldest(*arguments):
+        return Watermark.at(raise_watermark(*arguments).oldest_hlc)
+
+    patch(OpenReaders, "raise_watermark", raise_to_oldest)
+
+
+def _ignore_the_pins_of_peers(patch):
+    request = _ReportedWatermark.request
+    patch(_ReportedWatermark, "request", lambda *each: request(*each)._replace(pinned=()))
 
 
 def _trust_a_single_scan(patch):
@@ -184,6 +201,8 @@ _REMOVED_MARKER = PlantedBug(_assume_complete_state, ResurrectionError, "brings 
 
 PLANTED_BUGS = {
     "idle_server": PlantedBug(_count_idle_time_against_reads, IdlenessError, "a blob was removed"),
+    "slow_read_on_a_server": PlantedBug(_hold_all_garbage_for_reads, StuckError, "unrelated"),
+    "slow_reads_in_a_cluster": PlantedBug(_ignore_the_pins_of_peers, SlowReadError, "removed"),
     "renames_during_key_rotation": PlantedBug(_trust_a_single_scan, FalseClaimError, "key unused"),
     "transition_during_backlog": _SKIPPED_VERSION,
     "unmounted_device_during_backlog": _SKIPPED_VERSION,

@@ -36,6 +36,7 @@ from tests.simulation.product.model import DAY_S, SKEW_S, Rules
 from tests.simulation.product.plan import ARCHIVE, LOCKABLE, LOCKED, PLAIN, VERSIONED, Feature, Plan
 from tests.simulation.product.region import SPARE_DEVICE
 from tests.simulation.product.run import run_seed
+from tests.simulation.product.slow_reads import read_slowly
 from tests.simulation.product.workload import SLOW_SIZE_BYTES
 from tests.simulator.breakable_disk import Fault
 
@@ -45,6 +46,9 @@ SCENARIOS = {
     "idle_cluster": (Plan((3,), idles=True), idle_and_wake),
     "idle_regions": (Plan((1, 1), idles=True), idle_and_wake),
     "idle_cluster_region": (Plan((3, 1), idles=True), idle_and_wake),
+    "slow_read_on_a_server": (Plan((1,)), read_slowly),
+    "slow_reads_in_a_cluster": (Plan((3,)), read_slowly),
+    "slow_reads_with_a_database": (Plan((3,), frozenset({Feature.DATABASE})), read_slowly),
 }
 
 

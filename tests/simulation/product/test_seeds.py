@@ -12,6 +12,7 @@ from tests.simulation.tiers import slow_except
 
 _QUICK_SCENARIOS = (
     "idle_server",
+    "slow_read_on_a_server",
     "renames_during_key_rotation",
     "rule_removed_while_home_is_down",
     "removed_region_is_erased",

@@ -204,6 +204,9 @@ rucket-deliveries:
 rucket-roles:
   RucketRoleTrustsAnyRepository:
     summary: Role {{ $labels.arn }} in region {{ $labels.region }} trusts other people's repositories
+rucket-grants:
+  RucketGrantNamesNobody:
+    summary: The policy of {{ $labels.resource }} in region {{ $labels.region }} has a grant to {{ $labels.principal }} that names nobody
 rucket-quotas:
   RucketBucketQuotaNearlyReached:
     summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota

@@ -364,6 +364,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketRole.*"})
         eval_time: 20m
         exp_samples: []
+  - name: "A grant names nobody until its policy is corrected"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_grant_names_nobody{region="eu", node="a", resource="data", principal="ann"}', values: "1x10 stale"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketGrantNames.*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RucketGrantNamesNobody"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketGrantNames.*"})
+        eval_time: 20m
+        exp_samples: []
   - name: "A notification target is down for half an hour and loses events"
     interval: 1m
     input_series:

@@ -14,7 +14,9 @@ from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
+from rucket.datadir.vacant_grant_reader import VacantGrantReader
 from rucket.devices.disk_views import disk_views
+from rucket.observe.metrics.grant_metrics import GrantMetrics
 from rucket.observe.metrics.health_metrics import SpeedMetrics
 from rucket.observe.metrics.import_metrics import ImportMetrics
 from rucket.observe.metrics.metric_memory import process_metrics
@@ -49,6 +51,7 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
         process_metrics(),
         RedundancyMetrics(len(settings.storage.devices) if should_warn else 0),
         RoleMetrics(OpenRoleReader(str(data_dir))),
+        GrantMetrics(VacantGrantReader(str(data_dir), settings.auth.configured_users())),
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(buckets := QuotaReader(str(data_dir))),
         AccountQuotaMetrics(buckets.account_quotas),

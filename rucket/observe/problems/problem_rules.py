@@ -573,6 +573,15 @@ RULES: Final = (
         "The trust policy allows GitHub Actions or GitLab.com without naming an owner.",
     ),
     Rule(
+        "RucketGrantNamesNobody",
+        _WARNING,
+        0,
+        above("rucket_grant_names_nobody", 0, "max by (region, resource, principal)"),
+        "The policy of {resource} has a grant to {principal} that names nobody",
+        "The user or role did not exist when the grant was bound to an ID. No later holder of the "
+        "name gets the grant.",
+    ),
+    Rule(
         "RucketAuditRecordsDropped",
         _CRITICAL,
         0,

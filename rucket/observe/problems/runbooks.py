@@ -440,6 +440,12 @@ RUNBOOKS: Final = {
         "`aws iam update-assume-role-policy`.",
         "End the role's sessions with `rucket admin session revoke --role-arn ARN`.",
     ),
+    "RucketGrantNamesNobody": _runbook(
+        "troubleshooting.md#a-grant-names-nobody",
+        "If the grant is obsolete, remove it from the policy and from any declaration.",
+        "Otherwise, create the user or role. Then store the policy with that ARN again, with "
+        "`aws s3api put-bucket-policy` or `aws iam update-assume-role-policy`.",
+    ),
     "RucketAuditRecordsDropped": _runbook(
         "audit-log.md#when-records-are-dropped-or-delayed", *_AUDIT_RECORDS_DROPPED
     ),

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.errors import ServiceUnavailable
 from rucket.model.feature_versions import BOUND_GRANTS_VERSION
 from rucket.policy.principal_tags import FORMER, NOBODY, rewrite_principals, upgraded
 from rucket.service.commits import committed, new_commit_id
@@ -17,6 +18,7 @@ from rucket.service.region_support import PEER_VERSION, REGION_STREAM_PREFIX
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import BindGrants, BoundPolicy
 from rucket.state.iam.legacy_grants import grantee_of, legacy_until_hlc
+from rucket.state.regions.serving import CLOSURE, Reason
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
@@ -34,6 +36,8 @@ _logger = logging.getLogger(__name__)
 
 def may_bind_grants(settings: ServiceSettings, snapshot: Snapshot) -> bool:
     """Returns whether all nodes and regions that receive the bound policies understand them."""
+    if CLOSURE.exists(snapshot):
+        return False  # The store has to catch up, and may lack the holders of some names.
     regions = settings.other_regions if joined_region_name(snapshot) else ()
     versions = [PEER_VERSION.read(snapshot, REGION_STREAM_PREFIX + name) for name in regions]
     return min([cluster_version(snapshot), *versions]) >= BOUND_GRANTS_VERSION
@@ -44,6 +48,7 @@ async def bind_legacy_grants(context: ServiceContext) -> int:
 
     Raises:
         InvalidRequest: There are such grants, but the upgrade has not been finalized.
+        ServiceUnavailable: A restore is running, which may not have reached the holders yet.
     """
     if context.cluster is not None:
         await context.cluster.read_barrier()  # A holder that is missing here would lose its grants.
@@ -56,6 +61,8 @@ async def bind_legacy_grants(context: ServiceContext) -> int:
     position: Position | None = START
     while position is not None:
         with context.index.snapshot() as snapshot:
+            if (closure := CLOSURE.read(snapshot)) and closure.reason == Reason.RESTORING:
+                raise ServiceUnavailable("A backup is being restored. Try again afterwards.")
             policies, position = read_policies(snapshot, position)
             bound = [it for each in policies if (it := _bind(context.settings, snapshot, each))]
         for start in range(0, len(bound), POLICIES_PER_COMMAND):

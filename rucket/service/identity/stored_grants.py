@@ -6,13 +6,12 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.buckets.configurations import POLICY
-from rucket.policy.principal_tags import allowed_principals
+from rucket.policy.principal_tags import FORMER, NOBODY, allowed_principals
 from rucket.ports.index import Table
 from rucket.service.identity.policy_principals import is_root_user
-from rucket.state.iam.bindings import DELETED_PREFIX, names_nobody
 from rucket.state.iam.kinds import TRUST_POLICY
+from rucket.state.iam.legacy_grants import grantee_of
 from rucket.state.iam.lookups import find_record
-from rucket.state.iam.trust import current_arn
 from rucket.state.regions.entities import ENTITY, kind_prefix
 from rucket.state.rows import BUCKET, prefix_end
 
@@ -94,16 +93,16 @@ def tagged_principals(
 def find_vacant_grants(
     users: Sequence[ConfiguredUser], snapshot: Snapshot
 ) -> Iterator[VacantGrant]:
-    """Yields the grants that name nobody. The cost is proportional to the buckets and roles."""
+    """Yields the grants that are bound to nobody, but not those whose holder was deleted later.
+
+    The cost is proportional to the number of buckets and roles.
+    """
     position: Position | None = START
     while position is not None:
         policies, position = read_policies(snapshot, position)
         for policy in policies:
             tagged = tagged_principals(users, snapshot, policy)
-            arns = {each.arn for each in tagged if names_nobody(snapshot, each)}
-            for arn, principal_id in policy.principal_ids.items():
-                if current_arn(snapshot, principal_id).startswith(DELETED_PREFIX):
-                    arns.add(arn)
+            arns = {each.arn for each in tagged if grantee_of(snapshot, each) in (NOBODY, FORMER)}
             if arns and not policy.is_role:
                 yield from (VacantGrant(policy.owner, arn) for arn in sorted(arns))
             elif arns and (role := find_record(snapshot, policy.owner)) is not None:

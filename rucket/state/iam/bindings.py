@@ -89,13 +89,6 @@ def shown_policy(snapshot: Snapshot, stored: bytes, skipped: Container[str] = ()
     return rewrite_principals(stored, show)
 
 
-def names_nobody(snapshot: Snapshot, principal: TaggedPrincipal) -> bool:
-    """Returns whether a stored principal can match no IAM user or role."""
-    holder, grantee = find_holder(snapshot, principal.name), grantee_of(snapshot, principal)
-    is_held = holder is not None and holder.holder_id == grantee
-    return not is_held and _displaced_user(snapshot, principal, grantee) is None
-
-
 def _displaced_user(snapshot: Snapshot, principal: TaggedPrincipal, user_id: str) -> User | None:
     """Returns the grantee if it has lost the principal's name to a user of another region."""
     if principal.name.type == RecordType.ROLE:

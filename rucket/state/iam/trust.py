@@ -60,11 +60,11 @@ def trust_policy_of(snapshot: Snapshot, role_id: str) -> bytes | None:
     ids = trust.principal_ids
     return rewrite_principals(
         shown_policy(snapshot, trust.document, ids),
-        lambda it: current_arn(snapshot, ids[it.text]) if it.text in ids else it.text,
+        lambda it: _current_arn(snapshot, ids[it.text]) if it.text in ids else it.text,
     )
 
 
-def current_arn(snapshot: Snapshot, principal_id: str) -> str:
+def _current_arn(snapshot: Snapshot, principal_id: str) -> str:
     """Returns the ARN of a user or role. After a deletion, it starts with `DELETED_PREFIX`."""
     if (user := find_iam_user_by_id(snapshot, principal_id)) is not None:
         return arn_of_user(user)

@@ -20,7 +20,7 @@ backup-running:
   scope: Garbage collection
   action: Let the backup finish.
 reads-open:
-  cause: A long read or a lagging node may still need deleted data.
+  cause: A download or a copy still needs a deleted object, or a lagging node or a stopped process may need any deleted data.
   scope: Garbage collection
   action: See [Causes of delay](../guides/jobs.md#causes-of-delay).
 index-damaged:

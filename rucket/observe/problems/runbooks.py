@@ -20,6 +20,10 @@ _DEVICE_NEARLY_FULL: Final = (
     ("Delete objects or old versions that you no longer need. Deletes also work on a full disk."),
     ("Run `rucket admin job list`, and resume `garbage` and `compaction` if they are paused."),
     (
+        "If `garbage` has the hold `reads-open`, downloads may still need deleted objects. "
+        "To end the downloads, restart the server, or one node at a time in a cluster."
+    ),
+    (
         "To add capacity, add a disk to `storage.devices` or add a node. Writes resume "
         "automatically."
     ),

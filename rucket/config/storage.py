@@ -60,9 +60,9 @@ class WalSettings(Section):
         stream_backlog_bytes_max: maximum amount of log that is retained for unreachable regions and
             replication targets. A target that falls further behind needs a slower comparison of all
             objects. The limit is lower on a small or almost full disk.
-        trim_without_checkpoint: whether a single server removes old log records if its disk has no
-            space for a checkpoint or for further deletes. Deletes can then continue, but the index
-            is the only copy of the metadata until a checkpoint fits again. Otherwise, deletes fail.
+        trim_without_checkpoint: let a single server remove old log records if its disk has no space
+            for a checkpoint or for further deletes. Deletes can then continue, but a damaged index
+            cannot be rebuilt until a checkpoint fits again. Set this only if you cannot add space.
     """
 
     segment_size_bytes: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024, le=1024**3)
@@ -71,7 +71,7 @@ class WalSettings(Section):
     checkpoint_log_bytes: int = Field(default=256 * 1024 * 1024, ge=1024 * 1024, le=1 << 40)
     checkpoint_max_bytes_per_s: int = Field(default=64 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
     stream_backlog_bytes_max: int = Field(default=4 * 1024**3, ge=1024 * 1024, le=1 << 50)
-    trim_without_checkpoint: bool = True
+    trim_without_checkpoint: bool = False
 
 
 class SyncSettings(Section):

@@ -37,6 +37,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="on
 
 MIB = 1024 * 1024
 TIMEOUT_S = 180
+TRIMMED_LOG = {"segment_size_bytes": MIB, "trim_without_checkpoint": True}
 _numbers = count()
 
 
@@ -164,11 +165,13 @@ def test_a_server_recovers_its_space_without_a_restart(tmp_path, size_bytes):
         assert (server.data_dir / "index" / "index.db").stat().st_size < 16 * MIB
 
 
-def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildable(tmp_path):
+def test_deletes_continue_with_consent_if_no_checkpoint_fits_and_the_index_becomes_rebuildable(
+    tmp_path,
+):
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 64)
         server.stop()
-        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
+        server.config["storage"]["wal"] = TRIMMED_LOG
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
         server.start()
         client = connect(server.endpoint, ALICE)
@@ -224,7 +227,7 @@ def test_deletes_continue_if_the_only_log_segment_is_full_and_no_space_is_free(t
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 64)
         server.stop()
-        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
+        server.config["storage"]["wal"] = TRIMMED_LOG
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
         server.start()
         fill(connect(server.endpoint, ALICE), 8000)
@@ -300,7 +303,7 @@ def test_a_start_without_a_disk_leaves_space_for_clients_and_replication(tmp_pat
         )
 
 
-def test_a_full_server_keeps_its_log_if_trimming_is_disabled(tmp_path):
+def test_a_full_server_keeps_its_log_until_the_operator_allows_trimming(tmp_path):
     def change_policy():
         """Returns whether the change was accepted. It takes space in the log, and frees none."""
         sid = f"{next(_numbers):019000}"
@@ -320,7 +323,6 @@ def test_a_full_server_keeps_its_log_if_trimming_is_disabled(tmp_path):
         server.stop()
         release_held_space(server)  # Another program takes the space during a restart.
         fill_disk(disk)
-        server.config["storage"]["wal"] = {"trim_without_checkpoint": False}
         server.start()
         for _ in range(2000):
             if not change_policy() and "for further deletes" in server.log_tail(200):
@@ -362,8 +364,6 @@ def test_a_server_that_another_program_has_filled_is_emptied_and_keeps_its_log(t
     with ExitStack() as stack:
         disk, server, client = server_on(stack, tmp_path, 64)
         server.stop()
-        # A slow checkpoint then delays the deletes, instead of causing the log to be trimmed.
-        server.config["storage"]["wal"] = {"trim_without_checkpoint": False}
         server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.2}
         server.start()
         fill_until_tight(server, client)

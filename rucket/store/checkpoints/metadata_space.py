@@ -6,9 +6,9 @@ gives up its other files in this order:
 
 1. Checkpoints are written early, so that the log stays short.
 2. The fallback is removed. This is the older checkpoint and the log up to the newer checkpoint.
-3. If deletes are about to fail and no checkpoint fits, the log is trimmed without a checkpoint,
-   unless the operator has forbidden that. Other nodes have the index too, and a single server
-   avoids this step by allocating the held space (`rucket.store.checkpoints.held_space`).
+3. If deletes are about to fail and no checkpoint fits, a cluster node trims its log without a
+   checkpoint, because other nodes have the index too. A single server does so only with the
+   operator's consent, and allocates the held space instead (`rucket.store.checkpoints.held_space`).
 """
 
 from __future__ import annotations

@@ -82,7 +82,7 @@ class BudgetedLogRetention:
         synced: Callable[[], int],
         is_reserve_used_up: Callable[[], bool],
         *,
-        may_trim: bool = True,
+        may_trim: bool = False,
     ) -> None:
         self._may_trim = may_trim
         self._space = space

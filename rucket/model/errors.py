@@ -532,6 +532,10 @@ class StorageFullError(OperatingError):
     """A device is out of space. Reads continue, and writes fail until space is freed."""
 
 
+class PinnedIndexError(StorageFullError):
+    """A reader's snapshot has made the index grow to its limit. Writes resume when it ends."""
+
+
 _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR})
 
 

@@ -22,6 +22,7 @@ from rucket.model.errors import (
     MajorityLostError,
     OperatingError,
     OverloadedError,
+    PinnedIndexError,
     StorageFullError,
     UnknownFormatError,
 )
@@ -50,6 +51,11 @@ if TYPE_CHECKING:
 
 _REPLAY_ENTRIES_PER_TRANSACTION = 2000
 _SPACE_POLL_INTERVAL_S = 0.5
+
+_NO_SPACE = "no space left for the index. Free up or add disk space"
+
+UNAPPLIED_COUNT_MAX = 100_000
+"""The most log entries that wait in memory until the index accepts writes again."""
 
 _logger = logging.getLogger(__name__)
 
@@ -111,6 +117,7 @@ class Store:
         self._refusing = False
         self._unapplied: list[LogEntry] = []
         self._unapplied_ids: set[bytes] = set()
+        self._apply_failure = ""
         self._total_apply_s = self._flushed_apply_s = 0.0
         self._is_syncing_index = False
         self._pause: Promise[None] | None = None
@@ -237,7 +244,7 @@ class Store:
         """
         await self._log.read_barrier()
         if self._unapplied:
-            raise StorageFullError("no space left for the index. Free up or add disk space")
+            raise StorageFullError(self._apply_failure)
 
     async def commit(self, command: Record) -> Record:
         """See `Commits.commit`."""
@@ -294,7 +301,7 @@ class Store:
             )
             return
         if self._unapplied:
-            done(StorageFullError("no space left for the index. Free up or add disk space"))
+            done(StorageFullError(self._apply_failure))
             return
         if (
             self._reserve is not None
@@ -353,6 +360,9 @@ class Store:
             await pause
 
     def _apply_when_space_is_free(self, entries: Sequence[LogEntry]) -> Promise[None] | None:
+        if len(self._unapplied) >= UNAPPLIED_COUNT_MAX:
+            # Only a cluster node gets here. It stops, because its memory and its log would grow.
+            raise StorageFullError(self._apply_failure)
         if self._unapplied:
             self._postpone(entries)
             return None
@@ -360,6 +370,7 @@ class Store:
             self._apply_with_reserve(entries)
         except StorageFullError as error:
             _logger.error("cannot apply new log records to the index: %s", error)  # noqa: TRY400
+            self._apply_failure = str(error) if isinstance(error, PinnedIndexError) else _NO_SPACE
             self._postpone(entries)
             self._tasks.spawn_essential(self._apply_later(), "apply-later")
         if not self._is_syncing_index or self.replay_s < REPLAY_S_MAX:
@@ -371,6 +382,8 @@ class Store:
     def _apply_with_reserve(self, entries: Sequence[LogEntry]) -> None:
         try:
             self._apply(entries)
+        except PinnedIndexError:
+            raise
         except StorageFullError:
             if self._reserve is None or not self._reserve.release():
                 raise

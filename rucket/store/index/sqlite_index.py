@@ -31,6 +31,7 @@ from rucket.model.errors import (
     DataDirectoryError,
     DeviceError,
     OperatingError,
+    PinnedIndexError,
     StorageFullError,
     UnknownFormatError,
 )
@@ -63,8 +64,11 @@ _BUSY_TIMEOUT_MS = 5000
 _WAL_RESET_THRESHOLD_BYTES = 64 * 1024 * 1024
 _WAL_KEPT_BYTES = 256 * 1024 * 1024
 _WAL_SHRINK_STEP_BYTES = 256 * 1024 * 1024
-_WAL_REPORTED_RATIO = 4
-"""A pinned WAL is reported at this multiple of the kept size, above that of a usual checkpoint."""
+_WAL_PINNED_RATIO_MAX = 4
+"""The index stops growing a pinned WAL at this multiple of the kept size or of the rows.
+
+A backup or a checkpoint ends long before that, because it copies the rows once.
+"""
 _RESTART_BACKLOG_FRAMES_MAX = 16_384
 _CHECKPOINT_PASSES_MAX = 8
 _SMALL_BACKLOG_FRAMES = 1000
@@ -365,7 +369,7 @@ class SqliteIndex(Index):
         self._file: File | None = None
         self.rows_bytes = 0
         self._is_wal_pinned = False
-        self._reported_backlog_bytes = 0
+        self._pinned_bytes = 0
         self._is_wal_rewritten = False
         self._failure: OperatingError | None = None
         with _SqliteErrors(path):
@@ -373,6 +377,7 @@ class SqliteIndex(Index):
             try:
                 self._ensure_schema()
                 self.count_pages()
+                self._measure_inherited_wal()
             except BaseException:
                 self._connection.close()
                 raise
@@ -427,6 +432,13 @@ class SqliteIndex(Index):
     @contextmanager
     @override
     def transaction(self) -> Iterator[SqliteRows]:
+        if self._pinned_bytes > self._pinned_bytes_max:
+            raise PinnedIndexError(
+                f"a reader keeps {self._path}-wal from being reset, and the file has grown by "
+                f"{self._pinned_bytes // (1024 * 1024)} MiB. This node accepts no writes until "
+                "that reader ends. The reader may be a stalled backup, or a killed gateway that "
+                "waits for a hung disk. If a disk hangs, repair it or reboot the machine"
+            )
         with _SqliteErrors(self._path):
             if self._should_restart_wal:
                 self._restart_wal()
@@ -526,7 +538,7 @@ class SqliteIndex(Index):
         for _ in range(_CHECKPOINT_PASSES_MAX):
             frames, checkpointed = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
             self._is_wal_pinned = frames - checkpointed > _RESTART_BACKLOG_FRAMES_MAX
-            self._report_backlog((frames - checkpointed) * _WAL_FRAME_BYTES)
+            self._pinned_bytes = (frames - checkpointed) * _WAL_FRAME_BYTES
             if frames * _PAGE_SIZE_BYTES <= self._wal_reset_threshold_bytes:
                 return
             if checkpointed - previously_checkpointed <= _SMALL_BACKLOG_FRAMES:
@@ -535,23 +547,22 @@ class SqliteIndex(Index):
         # If a long snapshot ended just before the restart, the writer would copy its whole backlog.
         self._should_restart_wal = not self._is_wal_pinned
 
-    def _report_backlog(self, size_bytes: int) -> None:
-        """Warns about a large WAL that cannot be checkpointed, and again whenever it has doubled.
+    @property
+    def _pinned_bytes_max(self) -> int:
+        """A dead reader's lock cannot be broken safely, so writes must stop instead.
 
-        A dead reader's lock cannot be broken safely. Removing the ``-shm`` file would also drop
-        the locks of a live reader, which may be invisible in another PID namespace.
+        Removing the ``-shm`` file would also drop the locks of a live reader, which may be
+        invisible in another PID namespace.
         """
-        if size_bytes < _WAL_REPORTED_RATIO * self._wal_kept_bytes:
-            self._reported_backlog_bytes = 0
-        elif size_bytes >= 2 * self._reported_backlog_bytes:
-            self._reported_backlog_bytes = size_bytes
-            _logger.warning(
-                "a reader keeps %s-wal from being reset, so the file has grown by %d MiB and grows "
-                "with every write. The reader may be a backup, a checkpoint, or a killed gateway "
-                "that waits for a hung disk. If a disk hangs, repair it or reboot the machine",
-                self._path,
-                size_bytes // (1024 * 1024),
-            )
+        return _WAL_PINNED_RATIO_MAX * max(self._wal_kept_bytes, self.rows_bytes)
+
+    def _measure_inherited_wal(self) -> None:
+        """Keeps each restart from adding to a WAL that a reader of an earlier run still pins."""
+        with suppress(FileNotFoundError, StorageFullError):
+            with closing(self._disk.open(self._path + "-wal")) as wal:
+                size_bytes = wal.size_bytes()
+            if size_bytes > self._pinned_bytes_max:
+                self.sync()
 
     def shrink_wal(self) -> bool:
         """Frees some of the space that SQLite's WAL gained during a long snapshot.

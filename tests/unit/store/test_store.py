@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -16,6 +16,7 @@ from rucket.model.errors import (
     CorruptionError,
     DeviceError,
     OperatingError,
+    PinnedIndexError,
     StorageFullError,
 )
 from rucket.model.records import Content, ObjectMetadata
@@ -29,6 +30,7 @@ from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.read_lease import ReadLease
 from rucket.store.store import LogRetention, Store
 from rucket.store.wal.wal import Wal
+from tests.support.polling import wait_until_async
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator, Sequence
@@ -379,3 +381,25 @@ async def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Pa
     tasks.close()
     index.close()
     wal.close()
+
+
+async def test_a_pinned_index_refuses_writes_with_its_cause_and_keeps_the_reserve(tmp_path):
+    tasks, disk, reserve = AsyncioTasks(2), OsDisk(), _Reserve()
+    wal = Wal(disk, str(tmp_path / "wal"), tasks, SystemClock(), SystemRandom(), 1 << 20)
+    wal.open()
+    with closing(tasks), closing(wal), closing(_FailingIndex(str(tmp_path / "i"), disk)) as index:
+        store = Store(wal, index, tasks, SystemClock(), reserve=reserve)
+        store.recover()
+        task = asyncio.ensure_future(store.run())
+        index.trouble, reserve.is_needed = PinnedIndexError("a reader"), True
+
+        with pytest.raises(CommitUnknownError):
+            await store.commit(CreateBucket(_id(1), "bucket", "owner"))
+        with pytest.raises(StorageFullError, match="a reader"):
+            await store.commit(DeleteObject(_id(2), 1, "key"))
+        assert reserve.is_needed
+
+        index.trouble = None
+        await wait_until_async(store.is_ready)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

@@ -10,14 +10,15 @@ import sys
 from contextlib import closing
 from typing import TYPE_CHECKING
 
+import pytest
+
 from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import PinnedIndexError
 from rucket.ports.index import Table
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import pytest
 
 MIB = 1024 * 1024
 _READER = """
@@ -61,25 +62,29 @@ def test_a_killed_reader_pins_nothing(tmp_path: Path) -> None:
     assert len(set(freed[1:])) == 1
 
 
-def test_a_pinned_wal_is_reported_whenever_it_has_doubled(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_pinned_wal_stops_writes_at_its_limit_until_the_reader_ends(tmp_path):
     """A killed process keeps its snapshot for as long as one of its threads waits for a disk."""
-    path = str(tmp_path / "index.db")
-    index = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 4)
+    path, wal = str(tmp_path / "index.db"), tmp_path / "index.db-wal"
 
-    def count_warnings(commit_count: int) -> int:
-        caplog.clear()
+    def write(index, commit_count):
         for _ in range(commit_count):
             with index.transaction() as transaction:
                 transaction.put(Table.META, b"key", os.urandom(MIB // 10))
             index.sync()
-        return caplog.text.count(f"a reader keeps {path}-wal from being reset")
 
-    with closing(index), closing(SqliteIndexReader(path)) as reader:
-        for _ in range(2):
-            assert count_warnings(15) == 0
-            with reader.snapshot() as snapshot:
-                snapshot.get(Table.META, b"key")
-                assert count_warnings(5) == 0
-                assert count_warnings(25) == 2
+    index = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 2)
+    write(index, 40)
+    with closing(SqliteIndexReader(path)) as reader:
+        with reader.snapshot() as snapshot:
+            snapshot.get(Table.META, b"key")
+            with closing(index), pytest.raises(PinnedIndexError, match="reboot the machine"):
+                write(index, 40)
+            size_bytes = wal.stat().st_size
+            restarted = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 2)
+            with pytest.raises(PinnedIndexError):
+                write(restarted, 1)
+            assert wal.stat().st_size == size_bytes
+
+        with closing(restarted):
+            restarted.sync()
+            write(restarted, 40)

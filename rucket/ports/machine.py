@@ -115,6 +115,10 @@ class SharedDevice(msgspec.Struct, frozen=True):
     share: float
 
 
+StrandedDevices = dict[str, tuple[SharedDevice, ...]]
+"""The working devices of each node that cannot run without its first disk."""
+
+
 class StoreOffer(msgspec.Struct, frozen=True):
     """What the gateways of other nodes need to write to a running node's devices.
 

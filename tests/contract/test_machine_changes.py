@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 from botocore.exceptions import ClientError
 
+from rucket.store.backups.manifest import COMPLETE
 from tests.contract.modes import BUCKET, LARGE, LARGE_TEXT, WAIT_S, Machine
 from tests.support.polling import wait_until
 from tests.support.removable_disks import Disk, can_mount
@@ -330,5 +331,9 @@ def test_objects_that_lack_the_fragment_of_a_full_disk_survive_another_disk(tmp_
     _await_states(machine, data1="failed")
 
     machine.verify()
+    (machine.disks[1].path / "other").unlink()  # A backup needs space for a copy of the index.
+    machine.require("backup", tmp_path / "by-command", "--keep", 1)
+    machine.entry.config["backup"] = {"target": str(tmp_path / "by-job"), "interval_s": 5}
     machine.restart()
     machine.verify()
+    wait_until(lambda: any((tmp_path / "by-job" / COMPLETE).glob("*")), "a backup", WAIT_S)

@@ -20,6 +20,7 @@ from rucket.cli.output.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
 from rucket.config.minio import settings_of_urls
 from rucket.config.sources import load_settings
+from rucket.daemon.machine.running_node import stranded_devices_beside
 from rucket.daemon.scratch_store import scratch_store
 from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
@@ -74,7 +75,8 @@ def create_backup(
     """Creates a backup of the whole store."""
 
     async def run() -> BackupResult:
-        async with access_store(settings) as (store_settings, gateway):
+        stranded = stranded_devices_beside(settings)
+        async with access_store(settings, stranded) as (store_settings, gateway):
             data_dir = store_settings.storage.data_dir
             with closing(AsyncioTasks(THREAD_COUNT)) as tasks:
                 return await back_up_cluster(

@@ -507,6 +507,8 @@ class ReplicatedBlobs(Blobs):
         coding = coding_of(blob_id)
         if coding is not None:
             sources = peers if slot_count_of(blob_id) == 1 else self._slots_for(blob_id, peers)
+            if self._stranded is not None:
+                sources = [*sources, *self._stranded.slots_for(blob_id)]
             return open_coded(
                 blob_id,
                 coder_for(Profile(*coding)),
@@ -529,8 +531,7 @@ class ReplicatedBlobs(Blobs):
         nodes = [members.local_name, *(peer.name for peer in peers)]
         slots = [slot for node in nodes for slot in slots_on(node, blob_id)]
         slots.sort(key=lambda slot: (slot not in assigned, node_of(slot) in unhealthy))
-        sources = members.sources_named(slots, self._local)
-        return sources if self._stranded is None else sources + self._stranded.slots_for(blob_id)
+        return members.sources_named(slots, self._local)
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.node_settings import node_settings, plan_node
 from rucket.daemon.machine.rebuilding import Rebuilding
+from rucket.daemon.machine.stranded_devices import find_stranded_devices
 from rucket.datadir.access import is_in_use
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import (
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.config.settings import Settings
+    from rucket.ports.machine import StrandedDevices
 
 T = TypeVar("T")
 
@@ -95,6 +97,13 @@ def with_running_node(settings: Settings) -> Settings:
         f"no server is running on the disks {format_paths(paths)}. Start the server, and wait "
         "until it is ready"
     )
+
+
+def stranded_devices_beside(node: Settings) -> StrandedDevices:
+    """Returns the working devices of the stopped nodes, if a node belongs to a machine."""
+    paths = _disks_of(node.storage.data_dir.absolute())
+    disks = _survey(node, paths) if paths else None
+    return {} if disks is None else find_stranded_devices(disks)
 
 
 def _machine_paths(settings: Settings) -> tuple[Path, ...]:

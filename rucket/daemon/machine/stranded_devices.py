@@ -1,4 +1,4 @@
-"""Lets gateways read the working disks of a node that cannot start without its first disk."""
+"""Finds the working disks of a node that cannot start without its first disk."""
 
 from __future__ import annotations
 
@@ -15,10 +15,18 @@ from rucket.store.blobs.device_records import IDENTITY_NAME
 if TYPE_CHECKING:
     from rucket.daemon.machine.disk_set import DiskSet
     from rucket.daemon.machine_board import MachineBoard
+    from rucket.ports.machine import StrandedDevices
 
 
 def offer_stranded_devices(disks: DiskSet, board: MachineBoard) -> None:
     """Offers the devices in place of their nodes. This call reads the disks."""
+    for name, devices in find_stranded_devices(disks).items():
+        BoardLink(board, name).share_devices(devices)
+
+
+def find_stranded_devices(disks: DiskSet) -> StrandedDevices:
+    """Returns the devices of such nodes. This call reads the disks."""
+    found = {}
     for name, (first, *others) in disks.store.layout.nodes.items():
         if first in disks.working:
             continue
@@ -27,4 +35,5 @@ def offer_stranded_devices(disks: DiskSet, board: MachineBoard) -> None:
             with suppress(FileNotFoundError, OperatingError):
                 identity = read_identity(OsDisk(), str(path / IDENTITY_NAME))
                 devices.append(SharedDevice(identity.number, str(path), 1.0))
-        BoardLink(board, name).share_devices(tuple(devices))
+        found[name] = tuple(devices)
+    return found

@@ -117,7 +117,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader, OffloadingReader
-    from rucket.ports.machine import Machine
+    from rucket.ports.machine import Machine, StrandedDevices
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
@@ -425,6 +425,7 @@ def build_maintenance(
     row_versions: RowVersions | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
     machine: Machine | None = None,
+    stranded: StrandedDevices | None = None,
 ) -> GatewayParts[ServiceContext]:
     """Builds the maintenance process. The node must already have prepared the data directory.
 
@@ -433,7 +434,13 @@ def build_maintenance(
     cached row has changed.
     """
     return _build_client(
-        settings, row_versions, thread_count, ALWAYS, serves_requests=False, machine=machine
+        settings,
+        row_versions,
+        thread_count,
+        ALWAYS,
+        serves_requests=False,
+        machine=machine,
+        stranded=stranded,
     )
 
 
@@ -470,6 +477,7 @@ def _build_client(
     *,
     serves_requests: bool,
     machine: Machine | None = None,
+    stranded: StrandedDevices | None = None,
 ) -> GatewayParts[ServiceContext]:
     clock, random = SystemClock(), SystemRandom()
     directory = settings.storage.directory
@@ -572,7 +580,7 @@ def _build_client(
             clock,
             settings.cluster.redundancy,
             budget,
-            build_stranded_disks(settings, machine) if serves_requests else None,
+            build_stranded_disks(settings, machine, stranded),
         )
         if serves_requests:
             from rucket.cluster.fragments.open_fragments import OpenFragments

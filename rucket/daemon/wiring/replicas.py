@@ -28,7 +28,7 @@ from rucket.cluster.fragments.sibling_disks import (
     THREADS_PER_DISK,
     SiblingDisks,
 )
-from rucket.cluster.fragments.stranded_disks import StrandedDisks
+from rucket.cluster.fragments.stranded_disks import StrandedDisks, stranded_devices_of
 from rucket.cluster.fullness import estimate_space_bytes
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
@@ -107,7 +107,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
-    from rucket.ports.machine import Machine, SharedDevice
+    from rucket.ports.machine import Machine, SharedDevice, StrandedDevices
     from rucket.ports.replicas import ReplicaStore
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
@@ -264,11 +264,19 @@ def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingD
     return SiblingDisks(machine, _open_device, tasks, tasks.stalled_s, DirectReadMetrics().record)
 
 
-def build_stranded_disks(settings: Settings, machine: Machine | None) -> StrandedDisks | None:
-    """Builds a gateway's access to the disks of stopped nodes, if it should have any."""
-    if machine is None or not settings.machine.direct_reads:
+def build_stranded_disks(
+    settings: Settings, machine: Machine | None, surveyed: StrandedDevices | None
+) -> StrandedDisks | None:
+    """Builds the access to the disks of stopped nodes, if this process should have any.
+
+    Args:
+        surveyed: the devices that a command has found. Only the server's processes have `machine`.
+    """
+    if not settings.machine.direct_reads:
         return None
-    return StrandedDisks(machine, _open_device)
+    if machine is not None:
+        return StrandedDisks(partial(stranded_devices_of, machine), _open_device)
+    return StrandedDisks(surveyed.copy, _open_device) if surveyed else None
 
 
 def _open_device(device: SharedDevice) -> FileBlobs:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from rucket.config.settings import Settings
+    from rucket.ports.machine import StrandedDevices
     from rucket.service.context import ServiceContext
 
 _THREAD_COUNT: Final = 66
@@ -29,9 +30,14 @@ _THREAD_COUNT: Final = 66
 
 
 @asynccontextmanager
-async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, ServiceContext]]:
+async def access_store(
+    settings: Settings, stranded: StrandedDevices | None = None
+) -> AsyncIterator[tuple[Settings, ServiceContext]]:
     """Connects to the server on the configured data directory. Yields the server's effective
     settings and a `ServiceContext` for its store.
+
+    Args:
+        stranded: further devices to read, if the server is a node of a machine.
 
     Raises:
         ConfigurationError: no server is running on the directory, or it runs as another user,
@@ -57,7 +63,7 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
         )
     check_metadata_mode(settings)
     settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)
-    parts = build_maintenance(settings, None, _THREAD_COUNT)
+    parts = build_maintenance(settings, None, _THREAD_COUNT, stranded=stranded)
     parts.commits.start()
     cluster = parts.cluster
     node_watcher = None

@@ -49,7 +49,7 @@ from rucket.service.reading import (
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.copy_encryption import encrypt_upload, encryption_of_copy
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
-from rucket.service.s3.multipart import pending_upload, put_part_command
+from rucket.service.s3.multipart import ingest_part, pending_upload, put_part_command
 from rucket.service.s3.objects import StoredObject, metadata_for_rules
 from rucket.service.s3.quota_checks import check_object_fits, check_part_fits
 from rucket.service.s3.shared_ranges import fills_its_blobs, slice_content
@@ -384,16 +384,8 @@ async def _copy_part_content(
     if payload is None:
         return None
     async with payload:
-        stream_id, sealer = reader.encryption.new_part(template.encryption, context.random)
-        ingested = await ingest(
-            context,
-            payload,
-            template.storage_class,
-            may_be_inline=False,
-            sealer=sealer,
-            compresses=wants_compression(
-                context, plan.name.bucket, plan.name.key, template, template.encryption
-            ),
+        stream_id, ingested = await ingest_part(
+            context, plan.name, template, payload, reader.encryption
         )
     etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, span.size_bytes, etag, computation.checksum(), stream_id=stream_id)

@@ -37,11 +37,12 @@ from rucket.model.records import Content, Extent, MultipartUpload, Part, PartSum
 from rucket.ports.index import Table, preload
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import read_index
+from rucket.service.reading import ByteSpan, open_content
 from rucket.service.s3.compressing import wants_compression
-from rucket.service.s3.copy_encryption import encrypt_part
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.objects import StoredObject, find_existing_replica, metadata_for_rules
 from rucket.service.s3.quota_checks import check_part_fits
+from rucket.service.s3.stored_payload import StoredPayload
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -68,7 +69,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.s3.ingest import ChecksummedPayload
+    from rucket.service.s3.ingest import ChecksummedPayload, Ingested, Payload
 
 PART_NUMBER_MAX = 10_000
 PART_SIZE_BYTES_MIN = 5 * 1024 * 1024
@@ -212,15 +213,7 @@ async def put_part(
     )
     encryption = encryption or context.encryption
     await encryption.load_key(template.encryption, context.tasks)
-    stream_id, sealer = encryption.new_part(template.encryption, context.random)
-    ingested = await ingest(
-        context,
-        payload,
-        template.storage_class,
-        may_be_inline=False,
-        sealer=sealer,
-        compresses=wants_compression(context, name.bucket, name.key, template, template.encryption),
-    )
+    stream_id, ingested = await ingest_part(context, name, template, payload, encryption)
     checksum = payload.checksum()
     etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, ingested.size_bytes, etag, checksum=checksum, stream_id=stream_id)
@@ -228,6 +221,25 @@ async def put_part(
     outcome = committed(await commit_new_blobs(context, command, ingested.content))
     modified_ms = HlcTimestamp(outcome.hlc).physical_ms
     return StoredObject(part.etag, modified_ms, checksum, encryption=template.encryption)
+
+
+async def ingest_part(
+    context: ServiceContext,
+    name: UploadName,
+    template: ObjectMetadata,
+    payload: Payload,
+    encryption: ObjectEncryption,
+) -> tuple[bytes, Ingested]:
+    """Stores the data of a part as its upload requires. Also returns the part's stream ID."""
+    stream_id, sealer = encryption.new_part(template.encryption, context.random)
+    return stream_id, await ingest(
+        context,
+        payload,
+        template.storage_class,
+        may_be_inline=False,
+        sealer=sealer,
+        compresses=wants_compression(context, name.bucket, name.key, template, template.encryption),
+    )
 
 
 def put_part_command(
@@ -359,7 +371,31 @@ async def _encrypt_parts(
         for each, (part, extents) in zip(requested, found, strict=True):
             if not part.stream_id:
                 stored = part, Content(extents=extents)
-                await encrypt_part(context, name, upload.template, each.part_number, stored)
+                await _encrypt_part(context, name, upload.template, each.part_number, stored)
+
+
+async def _encrypt_part(
+    context: ServiceContext,
+    name: UploadName,
+    template: ObjectMetadata,
+    part_number: int,
+    stored: tuple[Part, Content],
+) -> None:
+    """The part keeps its ETag and its checksum. A part that has changed meanwhile is left alone."""
+    part, content = stored
+    span = ByteSpan(0, part.size_bytes)
+    body = await open_content(
+        context.blobs, context.tasks, content, span, None, context.blob_streams
+    )
+    payload = StoredPayload(body, part.size_bytes, ())
+    async with payload:
+        stream_id, ingested = await ingest_part(
+            context, name, template, payload, context.encryption
+        )
+    encrypted = msgspec.structs.replace(part, stream_id=stream_id)
+    command = put_part_command(context, name, part_number, encrypted, ingested.content)
+    command = msgspec.structs.replace(command, replaces=part.version_id)
+    committed_or_conflicted(await commit_new_blobs(context, command, ingested.content))
 
 
 def _is_pending(name: UploadName, snapshot: Snapshot) -> bool:

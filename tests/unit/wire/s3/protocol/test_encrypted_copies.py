@@ -6,7 +6,7 @@ import pytest
 
 from rucket.service.encryption.named_keys import NamedKeys
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.s3 import copy_encryption, multipart
+from rucket.service.s3 import multipart
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import RaiseClusterVersion
 from rucket.wire.app import make_app
@@ -127,13 +127,14 @@ async def test_a_completion_does_not_overwrite_a_part_that_is_replaced_meanwhile
     upload = await Upload.start(client)
     await upload.put(1, b"old")
     await upload.copy(2)
-    commit = copy_encryption.commit_new_blobs
+    commit = multipart.commit_new_blobs
 
     async def replace_first(*arguments):
+        monkeypatch.setattr(multipart, "commit_new_blobs", commit)
         await upload.put(1, b"new")
         return await commit(*arguments)
 
-    monkeypatch.setattr(copy_encryption, "commit_new_blobs", replace_first)
+    monkeypatch.setattr(multipart, "commit_new_blobs", replace_first)
     assert (await upload.complete()).texts("Code") == ["InvalidPart"]
     assert (await upload.complete()).status == 200
 

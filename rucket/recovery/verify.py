@@ -204,13 +204,7 @@ def _check_index(
     try:
         index = SqliteIndexReader(directory.index, is_read_only=True)
     except DataDirectoryError:
-        if log.is_complete:
-            report.notes.append(
-                "there is no index. The server will build the index from the log when it next "
-                "starts"
-            )
-        else:
-            report.add(Area.INDEX, "the index", f"{directory.index} is missing")
+        report.add(Area.INDEX, "the index", f"{directory.index} is missing, so no blob was checked")
         return False
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.INDEX, "the index", str(error))

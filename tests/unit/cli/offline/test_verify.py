@@ -111,17 +111,17 @@ def test_verify_takes_the_sealing_key_of_the_configuration(
     assert command_line.run("verify", "-d", str(data_dir)).exit_code == 0
 
 
-def test_verify_says_that_a_missing_index_will_be_built_again(
+def test_verify_does_not_pass_if_a_missing_index_leaves_the_blobs_unread(
     command_line: CommandLine, data_dir: Path
 ) -> None:
-    """The log is complete: nothing is lost."""
     for path in (data_dir / "index").iterdir():
         path.unlink()
 
     ran = command_line.run("verify", "-d", str(data_dir))
 
-    assert ran.exit_code == 0
-    assert "The server will build the index from the log" in ran.output
+    assert ran.exit_code == 1
+    assert "no blob was checked" in ran.output
+    assert "rucket rebuild-index" in ran.output
 
 
 def test_verify_is_refused_where_a_server_runs_or_never_ran(

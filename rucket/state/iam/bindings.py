@@ -8,11 +8,11 @@ Source: IAM User Guide, "AWS JSON policy elements: Principal".
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.principal_tags import NOBODY, allowed_principals, rewrite_principals, with_tag
-from rucket.state.access.repetitions import is_same_policy
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.holders import arn_of_user, find_holder, find_iam_user_by_id
 from rucket.state.iam.indexing import requested_user_name
@@ -65,8 +65,10 @@ def bind_policy(
         return old.text if old is not None and is_same else bind(principal)
 
     # A repeated policy keeps its tags, because a write could undo a revocation in another region.
-    if earlier and is_same_policy(replaced, repeated := rewrite_principals(document, repeat)):
-        return repeated
+    if replaced and earlier:
+        repeated = rewrite_principals(document, repeat)
+        if json.loads(repeated) == json.loads(replaced):
+            return repeated
     return rewrite_principals(document, bind)
 
 

@@ -3,10 +3,11 @@
 config:
   rucket:topology:
     substrate: hosts
+    tls: {} # nodes serve HTTPS with certificates from the stack's own CA
     data: keep # what `down` does with the objects: keep or delete
     encryption: {} # generate a master key for SSE-S3
     replicate: true # replicate buckets, objects and users between the regions
-    hosts: # clients, other regions and SSH connect to a host's address
+    hosts: # clients, other regions and SSH connect to a host's address. Metrics need a private_address.
       - {name: eu-a, address: 10.0.0.11, location: zone=a}
       - {name: eu-b, address: 10.0.0.12, location: zone=b}
       - {name: eu-c, address: 10.0.0.13, location: zone=c}

@@ -33,7 +33,7 @@ ENV PYTHONPATH=/opt/rucket/app:/opt/rucket/site \
 USER 10001:10001
 WORKDIR /
 VOLUME /data
-EXPOSE 9000 9001
+EXPOSE 9000
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["python3", "-I", "-S", "/opt/rucket/app/healthcheck.py"]

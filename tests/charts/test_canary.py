@@ -37,6 +37,7 @@ def test_a_stack_applies_only_the_objects_of_the_canary(monkeypatch):
         "PersistentVolumeClaim",
         "Deployment",
         "Service",
+        "NetworkPolicy",
         "ServiceMonitor",
     }
     assert f"deployment/{found['Deployment']['metadata']['name']}" in wait

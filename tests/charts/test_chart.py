@@ -28,7 +28,7 @@ ALL: Final = {
     "tls": {"existingSecret": "certificate"},
     "region": "eu",
     "geo": {"regions": ["eu=10.96.0.50:9004", "us=10.96.0.51:9004"]},
-    "ingress": {"enabled": True, "className": "nginx"},
+    "ingress": {"enabled": True, "className": "nginx", "tls": [{"hosts": ["s3.example.com"]}]},
     "metrics": {
         "serviceMonitor": {"enabled": True},
         "prometheusRule": {"enabled": True},
@@ -287,15 +287,14 @@ def test_values_of_a_release_before_a_section_still_serve(render) -> None:
 
 
 def test_the_manifest_without_helm_is_what_the_chart_makes(helm) -> None:
-    """`make chart-files` renews it, below the Secret that people fill in."""
+    """`make chart-files` renews it."""
     command = [helm, "template", "rucket", str(CHART), "--set", "auth.existingSecret=rucket"]
     done = subprocess.run([*command, "--no-hooks"], capture_output=True, text=True, check=True)
     made = {json.dumps(each, sort_keys=True) for each in yaml.safe_load_all(done.stdout) if each}
 
-    secret, *others = yaml.safe_load_all(MANIFEST.read_text())
+    found = yaml.safe_load_all(MANIFEST.read_text())
 
-    assert secret["kind"] == "Secret"
-    assert {json.dumps(each, sort_keys=True) for each in others if each} == made
+    assert {json.dumps(each, sort_keys=True) for each in found if each} == made
 
 
 def test_the_chart_has_the_version_of_the_server() -> None:

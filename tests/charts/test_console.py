@@ -6,7 +6,8 @@ import pytest
 
 from rucket.config.console import ConsoleSettings
 
-PUBLIC = {"enabled": True, "publicUrl": "https://example.com/console", "ingress": {"enabled": True}}
+INGRESS = {"enabled": True, "tls": [{"hosts": ["example.com"]}]}
+PUBLIC = {"enabled": True, "publicUrl": "https://example.com/console", "ingress": INGRESS}
 
 
 def test_the_console_is_off_by_default(render):
@@ -40,7 +41,7 @@ def test_the_ingress_leads_to_the_port_that_the_console_listens_on(render):
     "values",
     [
         {"console": {**PUBLIC, "publicUrl": ""}},
-        {"console": PUBLIC, "ingress": {"enabled": True, "hosts": ["example.com"]}},
+        {"console": PUBLIC, "ingress": {**INGRESS, "hosts": ["example.com"]}},
     ],
 )
 def test_an_ingress_needs_a_host_of_its_own(render, values):

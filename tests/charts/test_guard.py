@@ -275,7 +275,8 @@ def test_a_verdict_is_discarded_if_a_pod_was_replaced_during_the_check() -> None
     [("10.0.0.7", ["0.0.0.0:9000", "0.0.0.0"]), ("fd00::7", ["[::]:9000", "::"])],
 )
 def test_a_pod_listens_on_the_family_of_its_address(address, binds, render) -> None:
-    template = render({})["ConfigMap", "store-rucket"]["data"]["rucket.toml"]
+    scraped = {"metrics": {"serviceMonitor": {"enabled": True}}}
+    template = render(scraped)["ConfigMap", "store-rucket"]["data"]["rucket.toml"]
 
     settings = tomllib.loads(pod_settings(template, address, "host=a"))
 

@@ -62,7 +62,8 @@ def test_a_pod_starts_after_a_delay_if_metrics_are_disabled(monkeypatch, capsys)
 
 
 @pytest.mark.parametrize(
-    ("metrics", "expected"), [({}, 9001), ({"enabled": False}, None), ({"bind": "::1"}, None)]
+    ("metrics", "expected"),
+    [({"bind": "0.0.0.0"}, 9001), ({"bind": "0.0.0.0", "enabled": False}, None), ({}, None)],
 )
 def test_the_metrics_port_follows_the_settings(metrics, expected, render):
     documents = render({"settings": {"metrics": metrics}})

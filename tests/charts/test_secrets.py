@@ -30,7 +30,7 @@ def test_a_job_generates_the_missing_keys_and_renderings_are_equal(values, gener
 
     assert render(values, "--no-hooks") == documents
     jobs = [_container(each)["command"] for (kind, _), each in documents.items() if kind == "Job"]
-    assert jobs == [["python3", "/scripts/create_secret.py", *generated]] * bool(generated)
+    assert jobs == [["python3", "/scripts/create_secret.py", *generated]]
     available = {
         (name, key)
         for (kind, name), each in documents.items()

@@ -14,6 +14,7 @@ from rucket.config.settings import Settings
 from tests.charts.conftest import CHART
 
 SET = ("StatefulSet", "store-rucket")
+MINE = {"existingSecret": "mine"}
 DEVICES = [
     {"name": "slow", "size": "2Ti", "storageClass": "hdd", "storageClasses": ["GLACIER"]},
     {"name": "fast", "size": "1Ti", "weight": 0, "draining": True},
@@ -82,7 +83,7 @@ def test_services_select_neither_the_guard_nor_hooks(render) -> None:
 def test_rollbacks_and_argo_cd_run_every_step(render) -> None:
     steps = {"pre-upgrade": [], "pre-rollback": []}
 
-    for (kind, _), job in render({"auth": {"existingSecret": "mine"}}).items():
+    for (kind, _), job in render({"auth": MINE, "tls": MINE}).items():
         if kind == "Job":
             (container,) = job["spec"]["template"]["spec"]["containers"]
             steps[job["metadata"]["annotations"]["helm.sh/hook"]] += container["command"][2:]
@@ -92,14 +93,20 @@ def test_rollbacks_and_argo_cd_run_every_step(render) -> None:
 
 
 def test_each_config_map_has_the_modules_that_its_scripts_import(render, tmp_path) -> None:
+    """Only the job that creates Secrets may use a package of the image."""
     for (kind, name), document in render({}).items():
         if kind == "ConfigMap":
             (tmp_path / name).mkdir()
             scripts = {key: text for key, text in document["data"].items() if key.endswith(".py")}
             for key, text in scripts.items():
                 (tmp_path / name / key).write_text(text)
-            program = f"import {', '.join(key.removesuffix('.py') for key in scripts)}"
-            subprocess.run([sys.executable, "-S", "-c", program], cwd=tmp_path / name, check=True)
+            modules = {key.removesuffix(".py") for key in scripts}
+            for flag, names in (
+                ("-S", modules - {"certificate", "create_secret"}),
+                ("-s", modules),
+            ):
+                command = [sys.executable, flag, "-c", f"import {', '.join(names)}"]
+                subprocess.run(command, cwd=tmp_path / name, check=True)
 
 
 @pytest.mark.parametrize(("mode", "rule"), [("soft", "preferred"), ("hard", "required")])
@@ -214,6 +221,7 @@ def test_names_that_look_like_other_yaml_types_stay_strings(name, helm) -> None:
     keys = ("fullnameOverride", "nameOverride", "tls.existingSecret", "persistence.storageClass")
     options = [f"--set-string={key}={name}" for key in (*keys, "ingress.className")]
     switches = "ingress.enabled=true,networkPolicy.enabled=true,metrics.serviceMonitor.enabled=true"
+    switches += ",ingress.tls[0].secretName=s3"
     command = [helm, "template", name, CHART, "-n", name, *options, "--set", switches]
     text = subprocess.run(command, capture_output=True, text=True, check=True).stdout
 

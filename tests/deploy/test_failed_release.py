@@ -26,7 +26,9 @@ def test_down_removes_a_release_that_never_was_ready(tmp_path: Path) -> None:
     programs = {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
     project = Project(tmp_path / "project")
     region = {"name": "eu", "kubernetes": {"namespace": "store"}}
-    project.declare({"substrate": "kubernetes", "image": "rucket:1", "regions": [region]})
+    project.declare(
+        {"substrate": "kubernetes", "image": "rucket:1", "tls": {}, "regions": [region]}
+    )
 
     refused = project.run("up", expect=1, extra=programs).err
 

@@ -82,7 +82,7 @@ class Deployment:
         nodes = [{"name": name, "host": f"host-{name}", **devices} for name in self.host]
         region = {"name": "eu", "nodes": nodes, "settings": {"server": {"workers": 1}}}
         stack = {"substrate": "hosts", "data": "delete", "start_timeout_s": 180}
-        return {**stack, "hosts": hosts, "regions": [region], **changes}
+        return {**stack, "allow_plain_http": True, "hosts": hosts, "regions": [region], **changes}
 
     def forget_connections(self) -> None:
         """Have the next command log in anew, as it does after a minute."""

@@ -193,6 +193,7 @@ class Fleet:
             regions.append({"name": region, "nodes": nodes})
         return {
             "substrate": "hosts",
+            "allow_plain_http": True,
             "data": "delete",
             "replicate": True,
             "start_timeout_s": 300,

@@ -61,7 +61,9 @@ class Node:
         hosts = [{"name": "a", "address": self.address}]
         stack = {"substrate": "hosts", "data": "delete", "start_timeout_s": 180}
         stack["endpoint"] = {"port": _FRONT_PORT, "hosts": ["a"]}
-        self.deployment.project.declare({**stack, "hosts": hosts, "regions": [region]})
+        self.deployment.project.declare(
+            {**stack, "allow_plain_http": True, "hosts": hosts, "regions": [region]}
+        )
 
     def wait_until_ready(self) -> None:
         wait_until(

@@ -146,6 +146,7 @@ def test_clients_speak_tls_with_hosts_that_one_of_them_watches(deployment: Deplo
     """
     services = {
         "monitoring": {"host": "host-eu-1"},
+        "settings": {"metrics": {"bind": "0.0.0.0"}},
         "endpoint": {"port": 443, "hosts": ["host-eu-2"]},
     }
     tls = {"names": [deployment.host["eu-1"]]}  # where load balancers will be

@@ -26,12 +26,16 @@ def test_the_new_provider_upgrades_a_host_and_can_roll_it_back(tmp_path):
         def version():
             return deployment.machines.run(address, "rucket --version").split()[-1]
 
+        released = deployment.topology()
+        del released["allow_plain_http"]
+        deployment.project.declare(released)
         terminal.type(f"PYTHONPATH={code}:{code}/platform make up")
         (client,) = deployment.clients()
         create_bucket(client, "kept")
         client.put_object(Bucket="kept", Key="a", Body=b"1")
         assert version() == "0.3.0"
 
+        deployment.project.declare(deployment.topology())
         terminal.type("make up")
 
         assert version() == product_version()

@@ -21,7 +21,13 @@ class Hosts(Substrate):
     def topology(self):
         hosts = [{"name": name, "address": address} for name, address in self._addresses.items()]
         region = {"name": REGION, "nodes": [{"name": name, "host": name} for name in NODES]}
-        return {"substrate": "hosts", "start_timeout_s": 180, "hosts": hosts, "regions": [region]}
+        return {
+            "substrate": "hosts",
+            "allow_plain_http": True,
+            "start_timeout_s": 180,
+            "hosts": hosts,
+            "regions": [region],
+        }
 
     def environment(self):
         return {"RUCKET_SSH": self._machines.ssh, "XDG_RUNTIME_DIR": str(self._sockets)}

@@ -139,6 +139,7 @@ def test_the_command_deploys_a_standalone_stack_file_to_hosts(terminal, tmp_path
         addresses = dict(zip(("eu", "us"), machines.addresses, strict=True))
         topology = {
             "substrate": "hosts",
+            "allow_plain_http": True,
             "replicate": True,
             "start_timeout_s": 180,
             "settings": _ONE_WORKER,

@@ -54,7 +54,8 @@ def test_the_template_works_on_hosts(terminal, stack_file, tmp_path):
         topology |= {"substrate": "hosts", "hosts": [], "start_timeout_s": 180}
         topology["monitoring"] = {"host": "vault", "canary": True}
         for region, address in zip(topology["regions"], machines.addresses, strict=True):
-            topology["hosts"].append({"name": region["name"], "address": address})
+            addresses = {"address": address, "private_address": address}
+            topology["hosts"].append({"name": region["name"], **addresses})
             region["nodes"] = [{"name": f"{region['name']}-1", "host": region["name"]}]
         stack_file.write_text(yaml.safe_dump(content))
         terminal.environment |= {"RUCKET_SSH": machines.ssh, "XDG_RUNTIME_DIR": sockets}

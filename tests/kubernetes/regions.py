@@ -28,6 +28,7 @@ def declare_regions(cluster: Cluster) -> dict[str, Any]:
         "substrate": "kubernetes",
         "image": RUCKET_IMAGE,
         "data": "delete",
+        "allow_plain_http": True,
         "start_timeout_s": 900,
         "replicate": True,
         "settings": {"server": {"workers": 1}},

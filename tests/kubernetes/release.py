@@ -16,6 +16,7 @@ from botocore.exceptions import ConnectionError as NoConnectionError
 from mypy_boto3_s3 import S3Client
 from rich.console import Console
 
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.substrates.helm_releases import CHART
 from rucket_platform.substrates.pods import Pods
 from rucket_platform.tools.helm import ensure_helm
@@ -54,6 +55,10 @@ class Release:
         repository, _, tag = image.rpartition(":")
         names = f"image.repository={repository},image.tag={tag},fullnameOverride={name}"
         self.options = (*options, "--set-string", names)
+
+    def share_machines(self) -> None:
+        """Lets the release have more pods than Kubernetes has nodes."""
+        self.options = (*self.options, "--set=podAntiAffinity=soft")
 
     def helm(self, *arguments: str) -> str:
         """Runs Helm in the namespace."""
@@ -119,7 +124,7 @@ class Release:
         command = ["kubectl", "-n", self.namespace, "port-forward", f"pod/{pod}", f"{port}:9000"]
         forward = subprocess.Popen(command, stdout=subprocess.DEVNULL)
         try:
-            with self.client_at(f"http://127.0.0.1:{port}") as client:
+            with self.client_at(f"{self._scheme()}://127.0.0.1:{port}") as client:
                 yield client
         finally:
             forward.terminate()
@@ -127,11 +132,25 @@ class Release:
 
     def client_of_service(self) -> AbstractContextManager[S3Client]:
         """An S3 client at the address of the Service, which only a local Kubernetes lets reach."""
-        return self.client_at(f"http://{self.get(f'service/{self._name}')['spec']['clusterIP']}")
+        service = self.get(f"service/{self._name}")["spec"]
+        return self._client_at_address(service["clusterIP"], service["ports"][0]["port"])
 
     def client_of_pod(self, pod: str) -> AbstractContextManager[S3Client]:
         """The same at the address of a pod."""
-        return self.client_at(f"http://{self.get(f'pod/{pod}')['status']['podIP']}:9000")
+        return self._client_at_address(self.get(f"pod/{pod}")["status"]["podIP"], 9000)
+
+    def ca_certificate(self) -> bytes:
+        """The certificate of the CA that clients need. Empty for plain HTTP."""
+        volumes = self.get(f"statefulset/{self._name}")["spec"]["template"]["spec"]["volumes"]
+        names = [each["secret"]["secretName"] for each in volumes if each["name"] == "tls"]
+        return base64.b64decode(self.get(f"secret/{names[0]}")["data"]["ca.crt"]) if names else b""
+
+    def _scheme(self) -> str:
+        return "https" if self.ca_certificate() else "http"
+
+    def _client_at_address(self, address: str, port: int) -> AbstractContextManager[S3Client]:
+        name = f"{self._name}.{self.namespace}.svc"
+        return self.client_at(f"{self._scheme()}://{address}:{port}", name)
 
     def check(self, pod: str, bodies: Mapping[str, bytes]) -> None:
         """All objects are there, by a pod."""
@@ -157,21 +176,34 @@ class Release:
         )
 
     @contextmanager
-    def client_at(self, endpoint: str) -> Iterator[S3Client]:
-        """An S3 client of the root user, once the endpoint answers."""
+    def client_at(self, endpoint: str, certified_name: str = "") -> Iterator[S3Client]:
+        """An S3 client of the root user, once the endpoint answers.
+
+        Args:
+            certified_name: The name that the certificate must have in place of the endpoint's host.
+                This machine cannot resolve the names of Services.
+        """
         found = self.get(f"secret/{self._name}")["data"]
         keys = {name: base64.b64decode(value).decode() for name, value in found.items()}
-        with closing(s3_client(endpoint, keys["access_key"], keys["secret_key"])) as client:
+        ca_file = ca_file_for(self.ca_certificate().decode() or None)
+        root = s3_client(endpoint, keys["access_key"], keys["secret_key"], ca_file=ca_file)
+        if ca_file and certified_name:
+            pools = root._endpoint.http_session._manager  # type: ignore[attr-defined]
+            pools.connection_pool_kw["server_hostname"] = certified_name
+        with closing(root) as client:
             wait_until(lambda: _answers(client), timeout_s=WAIT_S_MAX, description=endpoint)
             yield client
 
 
-def s3_client(endpoint: str, key: str, secret: str, region: str = "us-east-1") -> S3Client:
+def s3_client(
+    endpoint: str, key: str, secret: str, region: str = "us-east-1", ca_file: str | None = None
+) -> S3Client:
     """A client whose retries outlast the time in which Kubernetes misses a node."""
     return boto3.client(
         "s3",
         endpoint_url=endpoint,
         region_name=region,
+        verify=ca_file,
         aws_access_key_id=key,
         aws_secret_access_key=secret,
         config=Config(

@@ -49,7 +49,7 @@ def test_the_gate_is_open_for_a_stack_that_has_what_the_suite_needs(
     }
     project = Project(tmp_path / "project")
     stack = {"substrate": "kubernetes", "image": RUCKET_IMAGE, "start_timeout_s": 600}
-    project.declare({**stack, "data": "delete", "regions": [region]})
+    project.declare({**stack, "allow_plain_http": True, "data": "delete", "regions": [region]})
     shell = project.terminal()
     shell.type("make up")
     gate = f"--every 8 --lifecycle-day-s {_DAY_S} --expectations {_KNOWN_FAILURES}"

@@ -78,6 +78,7 @@ def test_a_rolling_update_waits_until_the_next_pod_can_stop(release: Release) ->
 def test_a_rollback_drains_nodes_and_a_bare_scale_down_blocks_evictions(release: Release) -> None:
     """The rollback also crosses a change of the volume size."""
     shell = Terminal(REPOSITORY, examples={"storage": release.namespace, "store-rucket": "store"})
+    release.share_machines()
     release.upgrade("persistence.size=4Gi")
     release.upgrade("persistence.size=5Gi", "replicaCount=5")
     with release.client_of_service() as client:
@@ -112,6 +113,7 @@ def test_pods_spread_without_zones_and_a_failed_growth_is_undone(
     cluster: Cluster, release: Release
 ) -> None:
     """Two machines are busy. Later, only one of two new pods finds a volume."""
+    release.share_machines()
     zones = {
         node.name: release.get(f"node/{node.name}")["metadata"]["labels"][_ZONE]
         for node in cluster.nodes

@@ -25,6 +25,7 @@ def test_edits_lose_nothing_and_leave_no_removed_access(cluster, tmp_path):
     }
     base = {
         "substrate": "kubernetes",
+        "allow_plain_http": True,
         "image": RUCKET_IMAGE,
         "start_timeout_s": 600,
         "settings": {"server": {"workers": 1}},

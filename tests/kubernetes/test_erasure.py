@@ -26,6 +26,7 @@ def _topology(data: str = "keep", replicas: int = 1) -> dict[str, Any]:
     pods = {"namespace": _NAME, "replicas": replicas, "values": values}
     return {
         "substrate": "kubernetes",
+        "allow_plain_http": True,
         "image": RUCKET_IMAGE,
         "data": data,
         "start_timeout_s": WAIT_S_MAX,

@@ -47,7 +47,7 @@ def shell(cluster: Cluster, store: Release) -> Iterator[Terminal]:
     """A terminal in the checkout, for a Kubernetes with a default storage class."""
     cluster.add_storage_class(_CLASS, volumes_per_node=5, size_bytes=100 << 30, is_default=True)
     repository, _, tag = RUCKET_IMAGE.rpartition(":")
-    image = f"{repository},image.tag={tag},settings.server.workers=1"
+    image = f"{repository},image.tag={tag},settings.server.workers=1,podAntiAffinity=soft"
     made = Terminal(REPOSITORY, examples={"registry.example.com/rucket": image})
     made.environment["PATH"] = f"{store.helm_program.parent}:{made.environment['PATH']}"
     yield made
@@ -72,7 +72,7 @@ def test_three_commands_install_and_try_it(
     shell.type("kubectl -n storage rollout status statefulset/store-rucket")
     tried = shell.type("helm test store -n storage --logs")
 
-    assert "http://store-rucket.storage.svc" in notes.out
+    assert "https://store-rucket.storage.svc" in notes.out
     assert "the test object was written, read five times, and deleted" in tried.out
     assert shell.type("kubectl -n storage get pods").out.count("1/1") == len([*_PODS, "guard"])
     with store.client_of_service() as client:
@@ -86,7 +86,7 @@ def test_a_backup_in_another_store_is_restored_into_another_release(
     """Both others are single servers, and both outlast an uninstall."""
     keys = ("auth.accessKey=AKIDEXAMPLE", "auth.secretKey=at-least-eight-characters")
     other, restored = (Release("storage", RUCKET_IMAGE, [], name, name) for name in ("far", "new"))
-    other.upgrade("replicaCount=1", "settings.server.workers=1", *keys)
+    other.upgrade("replicaCount=1", "settings.server.workers=1", "tls.enabled=false", *keys)
     with other.client_of_service() as client:
         client.create_bucket(Bucket="backups")
     url = "http://far.storage.svc"
@@ -307,6 +307,8 @@ def test_the_manifest_makes_the_same_without_helm(shell: Terminal, tmp_path: Pat
     (tmp_path / "rucket.yaml").write_text(text.replace(image, RUCKET_IMAGE))
     shell.examples[manifest] = str(tmp_path / "rucket.yaml")
 
+    header = text.partition("#\n#   ")[2].partition("#   kubectl apply")[0]
+    run("bash", "-c", header.replace("\n#", "\n"))
     shell.type("kubectl apply -f docs/examples/kubernetes/rucket.yaml")
 
     shell.type("kubectl rollout status statefulset/rucket")

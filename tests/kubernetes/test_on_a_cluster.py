@@ -12,6 +12,7 @@ from tests.kubernetes.release import BUCKET, WAIT_S_MAX, Release, write_objects
 @pytest.mark.timeout(1800)
 def test_a_cluster_grows_and_shrinks_and_keeps_its_objects(release: Release) -> None:
     """It loses a pod on the way, and gets larger volumes where the storage class allows it."""
+    release.share_machines()
     release.upgrade("persistence.size=5Gi")
     assert "Succeeded" in release.helm("test", "store")
     with release.forwarded_client("store-0") as client:

@@ -17,7 +17,7 @@ from tests.kubernetes.release import WAIT_S_MAX, Release
 @pytest.mark.timeout(900)
 def test_a_fault_takes_effect_and_is_taken_back(cluster: Cluster, release: Release) -> None:
     """A scenario would hold, too, if its fault did nothing."""
-    release.upgrade("persistence.size=5Gi", "replicaCount=1")
+    release.upgrade("persistence.size=5Gi", "replicaCount=1", "tls.enabled=false")
     pod = BreakablePod(Pods("store", release.namespace), "store-0", keeps_data=False)
     found = release.get("pod/store-0")
     node = cluster.node(found["spec"]["nodeName"])

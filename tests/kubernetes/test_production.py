@@ -21,17 +21,17 @@ _KUBECTL = ("kubectl", "-n", _NAMESPACE)
 def _topology(cluster):
     template = yaml.safe_load((REPOSITORY / "infra/Pulumi.production.yaml").read_text())
     topology = template["config"]["rucket:topology"]
-    del topology["tls"]
     cluster.add_storage_class(_NAMESPACE, volumes_per_node=2, size_bytes=VOLUME_BYTES)
     for port, region in enumerate(topology["regions"], 30180):
         del region["nodes"]
         region["kubernetes"] = {
             "namespace": _NAMESPACE,
             "replicas": 1,
-            "endpoint": f"http://{cluster.nodes[0].address}:{port}",
+            "endpoint": f"https://{cluster.nodes[0].address}:{port}",
             "values": {
                 "persistence": {"size": "5Gi", "storageClass": _NAMESPACE},
                 "service": {"type": "NodePort", "nodePort": port},
+                "networkPolicy": {"metricsFrom": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]},
                 # The local Kubernetes has no Prometheus operator.
                 "metrics": {
                     key: {"enabled": False} for key in ("serviceMonitor", "prometheusRule")

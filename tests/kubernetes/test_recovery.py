@@ -35,6 +35,7 @@ def _topology(data: str = "keep") -> dict[str, Any]:
     }
     return {
         "substrate": "kubernetes",
+        "allow_plain_http": True,
         "image": RUCKET_IMAGE,
         "data": data,
         "start_timeout_s": WAIT_S_MAX,

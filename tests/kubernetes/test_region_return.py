@@ -33,6 +33,7 @@ def _release(namespace, name, *values):
     common = (
         f"persistence.storageClass={namespace}",
         "persistence.size=1Gi",
+        "tls.enabled=false",
         "settings.server.workers=1",
         f"auth.accessKey={_KEY}",
         f"auth.secretKey={_SECRET}",
@@ -116,7 +117,7 @@ def test_a_restored_or_emptied_region_catches_up_through_its_service(cluster, re
         bodies |= write_objects(client, "after", 3)
 
     _stop(eu)
-    us.upgrade("settings.server.serves_clients=false")
+    us.upgrade()
     _rucket(us, "us", "restore", "s3://backups/us")
     us.upgrade(*_geo("us"))
     _check_return(eu, us, "restored", bodies)

@@ -37,6 +37,7 @@ class KubernetesSubstrate(Substrate):
         }
         return {
             "substrate": "kubernetes",
+            "allow_plain_http": True,
             "image": RUCKET_IMAGE,
             "start_timeout_s": 600,
             "regions": [{"name": REGION, "kubernetes": pods}],

@@ -18,7 +18,7 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
 ) -> None:
     """A Secret that can't be used stops at the first pod, and the others keep theirs."""
     first = _write_secret(release, "certificate", tmp_path / "first")
-    others = ("ingress.enabled=true", "networkPolicy.enabled=true")  # which the API has to take
+    others = ("ingress.enabled=true", "ingress.tls[0].secretName=s3")  # which the API has to take
     release.upgrade("persistence.size=5Gi", "tls.existingSecret=certificate", *others)
     assert "Succeeded" in release.helm("test", "store")
     assert "leader" in release.kubectl("exec", "store-0", "--", "rucket", "cluster", "status")
@@ -52,7 +52,9 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
 def test_five_pods_enable_tls_and_change_their_ca(release: Release, tmp_path: Path) -> None:
     """The last two pods restart first, and cannot use the admin API of the first three."""
     values = ("persistence.size=5Gi", "replicaCount=5")
-    release.upgrade(*values)
+    release.share_machines()
+    release.upgrade(*values, "tls.enabled=false")
+    values += ("tls.enabled=true",)
 
     for name in ("first", "second"):
         certificate = _write_secret(release, name, tmp_path / name)

@@ -301,6 +301,7 @@ def _topology(*, eu: str | None = None, us: str = "other") -> dict[str, Any]:
         regions.append({"name": name, "s3_region": REGIONS[name], "kubernetes": pods})
     return {
         "substrate": "kubernetes",
+        "allow_plain_http": True,
         "image": RUCKET_IMAGE,
         "data": "delete",
         "start_timeout_s": _START_S,

@@ -40,8 +40,9 @@ def test_a_released_installation_keeps_its_claims_and_gets_more(
     claims = _claims(release)
 
     with pytest.raises(AssertionError, match="Upgrade with 3 replicas first"):
-        release.upgrade("persistence.size=5Gi", "replicaCount=5")
-    values = ("persistence.size=5120Mi", "nodeSettings.1.cluster.weight=2")
+        release.upgrade("persistence.size=5Gi", "replicaCount=5", "tls.enabled=true")
+    release.share_machines()  # The released chart may have put two pods on one machine.
+    values = ("tls.enabled=true", "persistence.size=5120Mi", "nodeSettings.1.cluster.weight=2")
     release.upgrade(*values, _DEVICE, "persistence.weight=0")
 
     assert claims < _claims(release)

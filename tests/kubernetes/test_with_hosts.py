@@ -56,6 +56,7 @@ def test_a_host_and_pods_replicate(machines: Machines, sockets: str, tmp_path: P
     project.declare(
         {
             "substrate": "hosts",
+            "allow_plain_http": True,
             "image": RUCKET_IMAGE,
             "replicate": True,
             "data": "delete",

@@ -12,10 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.kubernetes.cluster import Cluster
+from tests.kubernetes.commands import run
 from tests.kubernetes.local import PLACE
 from tests.kubernetes.regions import VOLUME_BYTES
 from tests.kubernetes.release import Release
 from tests.release.artifacts import VERSION, artifact, verify_endpoint
+
+_NODE_PORT = 30443
 
 
 def save_as_pulled(reference, archive):
@@ -57,11 +60,12 @@ def release():
 
 
 @pytest.mark.timeout(1800)
-def test_the_chart_starts_a_cluster_that_passes_verify(release, tmp_path):
+def test_the_chart_starts_a_cluster_that_passes_verify(release, tmp_path, monkeypatch):
     chart = shutil.copy(artifact(f"release/rucket-{VERSION}.tgz"), tmp_path)
 
     size = f"--set=persistence.size={VOLUME_BYTES >> 30}Gi"
-    release.helm("install", "rucket", str(chart), size, "--wait", "--timeout=8m")
+    node = f"tls.names={{{_node_address()}}},service.type=NodePort,service.nodePort={_NODE_PORT}"
+    release.helm("install", "rucket", str(chart), size, f"--set={node}", "--wait", "--timeout=8m")
 
     release.helm("test", "rucket")
     assert len(release.nodes()) == 3
@@ -69,4 +73,11 @@ def test_the_chart_starts_a_cluster_that_passes_verify(release, tmp_path):
     assert version == f"rucket {VERSION}\n"
     secret = release.get("secret/rucket")["data"]
     keys = (base64.b64decode(secret[name]).decode() for name in ("access_key", "secret_key"))
-    verify_endpoint("chart", f"http://{release.get('service/rucket')['spec']['clusterIP']}", *keys)
+    (tmp_path / "ca.crt").write_bytes(release.ca_certificate())
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.crt"))
+    verify_endpoint("chart", f"https://{_node_address()}:{_NODE_PORT}", *keys)
+
+
+def _node_address():
+    address = "{.items[0].status.addresses[?(@.type=='InternalIP')].address}"
+    return run("kubectl", "get", "nodes", f"-o=jsonpath={address}")

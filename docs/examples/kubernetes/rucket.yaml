@@ -1,14 +1,40 @@
-# A cluster of three nodes without Helm: kubectl apply -f rucket.yaml, in the namespace `default`.
+# A cluster of three nodes without Helm, in the namespace `default`. It needs three Kubernetes nodes.
+# Choose the image and the size below, and run:
 #
-# Choose the secrets here, and the image and the size below. `make chart-files` makes all that follows this
-# Secret of the chart in infra/charts/rucket, which can do more: docs/guides/deploy-kubernetes.md
-apiVersion: v1
-kind: Secret
-metadata: {name: rucket}
-stringData:
-  access_key: admin
-  secret_key: change-me                                       # openssl rand -hex 20
-  cluster_secret: change-me-to-32-or-more-characters          # openssl rand -hex 32
+#   kubectl create secret generic rucket --from-literal=access_key=admin \
+#     --from-literal=secret_key=$(openssl rand -hex 20) --from-literal=cluster_secret=$(openssl rand -hex 32)
+#   kubectl apply -f rucket.yaml
+#
+# A job generates the TLS certificate. Clients use https://rucket.default.svc, with `ca.crt` from the Secret
+# rucket-generated-tls. `make chart-files` renders this file from the Helm chart: docs/guides/deploy-kubernetes.md
+---
+# Source: rucket/templates/networkpolicy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "rucket"
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: "rucket"
+      app.kubernetes.io/instance: "rucket"
+  policyTypes: [Ingress]
+  ingress:
+    - ports: # clients, which authenticate themselves
+        - {port: s3}
+    - ports: [{port: metadata}, {port: objects}, {port: metrics}] # a starting pod reads the membership from the metrics
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: "rucket"
+              app.kubernetes.io/instance: "rucket"
+
 ---
 # Source: rucket/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -95,6 +121,19 @@ metadata:
     helm.sh/chart: rucket-0.7.0
 automountServiceAccountToken: false
 ---
+# Source: rucket/templates/secret-job.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: rucket-create-secret
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
+automountServiceAccountToken: false
+---
 # Source: rucket/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -129,12 +168,14 @@ data:
     format = "json"
     
     [metrics]
-    bind = "0.0.0.0"
+    bind = "127.0.0.1"
     port = 9001
     
     [server]
     bind = "0.0.0.0:9000"
     region = "us-east-1"
+    tls_cert = "/tls/tls.crt"
+    tls_key = "/tls/tls.key"
     
     [storage]
     data_dir = "/data"
@@ -908,6 +949,208 @@ data:
     
     if __name__ == "__main__":
         main()  
+  certificate.py: |
+    """Issues the certificate of the pods, as `templates/certificate.yaml` does with Helm."""
+    
+    from __future__ import annotations
+    
+    import datetime as dt
+    import ipaddress
+    from typing import TYPE_CHECKING
+    
+    from cryptography import x509
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import rsa
+    
+    if TYPE_CHECKING:
+        from collections.abc import Mapping, Sequence
+    
+    LIFETIME = dt.timedelta(days=3650)
+    CA_LIFETIME = 2 * LIFETIME
+    CLOCK_SKEW = dt.timedelta(hours=1)
+    
+    
+    def issue(title: str, names: Sequence[str], kept: Mapping[str, bytes]) -> dict[str, bytes]:
+        """Returns the files of a TLS Secret. A CA in `kept` is reused, so clients keep working."""
+        files = dict(kept) if "ca.key" in kept else _create_ca(f"Rucket CA of {title}")
+        ca = x509.load_pem_x509_certificate(files["ca.crt"])
+        ca_key = serialization.load_pem_private_key(files["ca.key"], None)
+        assert isinstance(ca_key, rsa.RSAPrivateKey), "the chart generates only RSA keys"
+        ca_id = ca.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        key = _new_key()
+        builder = (
+            _builder(title, key, LIFETIME)
+            .issuer_name(ca.subject)
+            .add_extension(x509.SubjectAlternativeName(map(_general_name, names)), critical=False)
+            .add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH]), critical=False)
+            .add_extension(
+                x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(ca_id), critical=False
+            )
+        )
+        return files | _files("tls", builder.sign(ca_key, hashes.SHA256()), key)
+    
+    
+    def _create_ca(title: str) -> dict[str, bytes]:
+        key = _new_key()
+        usage = x509.KeyUsage(
+            digital_signature=True,
+            key_cert_sign=True,
+            crl_sign=False,
+            content_commitment=False,
+            key_encipherment=False,
+            data_encipherment=False,
+            key_agreement=False,
+            encipher_only=False,
+            decipher_only=False,
+        )
+        builder = (
+            _builder(title, key, CA_LIFETIME)
+            .issuer_name(_name(title))
+            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(usage, critical=True)
+        )
+        return _files("ca", builder.sign(key, hashes.SHA256()), key)
+    
+    
+    def _builder(title: str, key: rsa.RSAPrivateKey, lifetime: dt.timedelta) -> x509.CertificateBuilder:
+        now = dt.datetime.now(dt.UTC)
+        return (
+            x509.CertificateBuilder()
+            .subject_name(_name(title))
+            .public_key(key.public_key())
+            .serial_number(x509.random_serial_number())
+            .not_valid_before(now - CLOCK_SKEW)
+            .not_valid_after(now + lifetime)
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        )
+    
+    
+    def _new_key() -> rsa.RSAPrivateKey:
+        return rsa.generate_private_key(public_exponent=65537, key_size=2048)
+    
+    
+    def _name(title: str) -> x509.Name:
+        return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, title)])
+    
+    
+    def _general_name(name: str) -> x509.GeneralName:
+        try:
+            return x509.IPAddress(ipaddress.ip_address(name))
+        except ValueError:
+            return x509.DNSName(name)
+    
+    
+    def _files(stem: str, certificate: x509.Certificate, key: rsa.RSAPrivateKey) -> dict[str, bytes]:
+        pem = serialization.Encoding.PEM
+        key_format = serialization.PrivateFormat.TraditionalOpenSSL
+        return {
+            f"{stem}.crt": certificate.public_bytes(pem),
+            f"{stem}.key": key.private_bytes(pem, key_format, serialization.NoEncryption()),
+        }
+  create_secret.py: |
+    """Generates the release's secrets once. The arguments name the keys to generate.
+    
+    This job runs only if the chart was rendered without access to Kubernetes. It never replaces a
+    generated key or the CA. `TLS_NAMES` lists the names of the certificate, if the release needs one.
+    """
+    
+    from __future__ import annotations
+    
+    import base64
+    import datetime as dt
+    import os
+    import secrets
+    import sys
+    from typing import Any
+    
+    from certificate import LIFETIME, issue
+    from kubernetes_api import KubernetesApi, KubernetesError
+    from reporting import log
+    from workload import read_workload
+    
+    SECRET_BYTES = 24
+    
+    
+    def create_secret(
+        api: KubernetesApi, name: str, release: str, keys: list[str], access_key: str
+    ) -> None:
+        """Creates the Secret `name`, or adds the missing keys to it.
+    
+        Raises:
+            KubernetesError: a request failed, for example because another job has changed the Secret.
+        """
+        found = api.request("GET", f"secrets/{name}") or {}
+        missing = [key for key in keys if key not in found.get("data", {})]
+        workload = read_workload(api, name) if "cluster_secret" in missing else None
+        if workload and any(pod.is_serving for pod in workload.pods):
+            sys.exit(
+                f"Secret {name} has no cluster_secret, and the running pods cannot open their data "
+                "with a new one. Restore the Secret. The pods have the value in the environment "
+                "variable RUCKET__CLUSTER__SECRET."
+            )
+        values = {key: secrets.token_hex(SECRET_BYTES) for key in missing}
+        if "secret_key" in keys:
+            values["access_key"] = access_key
+        files = {key: value.encode() for key, value in values.items()}
+        _store(api, release, found, {"metadata": {"name": name}}, files)
+        log(f"Secret {name} is complete. Generated keys: {', '.join(missing) or 'none'}.")
+    
+    
+    def create_certificate(api: KubernetesApi, title: str, release: str, names: str) -> None:
+        """Issues the certificate of the pods, unless a current certificate has the same names.
+    
+        Raises:
+            KubernetesError: a request failed.
+        """
+        name, today = f"{title}-generated-tls", dt.datetime.now(dt.UTC).date()
+        found = api.request("GET", f"secrets/{name}") or {}
+        issued = found.get("metadata", {}).get("annotations", {})
+        if issued.get("rucket/names") == names and issued.get("rucket/renew-after", "") >= str(today):
+            return
+        kept = {key: base64.b64decode(value) for key, value in found.get("data", {}).items()}
+        annotations = {"rucket/names": names, "rucket/renew-after": str(today + LIFETIME / 2)}
+        secret = {"metadata": {"name": name, "annotations": annotations}, "type": "kubernetes.io/tls"}
+        _store(api, release, found, secret, issue(title, names.split(), kept))
+        log(f"Secret {name} has a new certificate for {names}.")
+    
+    
+    def _store(
+        api: KubernetesApi,
+        release: str,
+        found: dict[str, Any],
+        secret: dict[str, Any],
+        files: dict[str, bytes],
+    ) -> None:
+        """Creates `secret`, or patches the Secret that was `found`."""
+        metadata = secret["metadata"]
+        annotations = metadata.setdefault("annotations", {})
+        annotations["argocd.argoproj.io/sync-options"] = "Prune=false,Delete=false"
+        data = {key: base64.b64encode(value).decode() for key, value in files.items()}
+        if found:
+            metadata["resourceVersion"] = found["metadata"]["resourceVersion"]
+            api.request("PATCH", f"secrets/{metadata['name']}", secret | {"data": data})
+        else:
+            # These fields let a later `helm install` adopt the Secret.
+            annotations["meta.helm.sh/release-name"] = release
+            annotations["meta.helm.sh/release-namespace"] = api.namespace
+            metadata["labels"] = {"app.kubernetes.io/managed-by": "Helm"}
+            api.request("POST", "secrets", secret | {"data": data})
+    
+    
+    def main(keys: list[str]) -> None:
+        """Exits with an error message if a Secret is not complete."""
+        api, name = KubernetesApi(os.environ["NAMESPACE"]), os.environ["NAME"]
+        try:
+            if keys:
+                create_secret(api, name, os.environ["RELEASE"], keys, os.environ["ACCESS_KEY"])
+            if names := os.environ["TLS_NAMES"]:
+                create_certificate(api, name, os.environ["RELEASE"], names)
+        except KubernetesError as error:
+            sys.exit(str(error))
+    
+    
+    if __name__ == "__main__":
+        main(sys.argv[1:])  
   background_check.py: |
     """Runs a safety check in a thread, because a check examines every blob and can take hours."""
     
@@ -1309,6 +1552,23 @@ rules:
   - {apiGroups: [""], resources: [pods, pods/status], verbs: [patch, delete], resourceNames: ["rucket-0","rucket-1","rucket-2","rucket-3","rucket-4","rucket-5","rucket-6","rucket-7","rucket-8","rucket-9","rucket-10","rucket-11","rucket-12","rucket-13","rucket-14","rucket-15","rucket-16","rucket-17","rucket-18","rucket-19","rucket-20","rucket-21","rucket-22","rucket-23","rucket-24","rucket-25","rucket-26","rucket-27","rucket-28","rucket-29","rucket-30","rucket-31","rucket-32","rucket-33","rucket-34","rucket-35","rucket-36","rucket-37","rucket-38","rucket-39","rucket-40","rucket-41","rucket-42","rucket-43","rucket-44","rucket-45","rucket-46","rucket-47","rucket-48","rucket-49","rucket-50","rucket-51","rucket-52","rucket-53","rucket-54","rucket-55","rucket-56","rucket-57","rucket-58","rucket-59","rucket-60","rucket-61","rucket-62","rucket-63","rucket-64","rucket-65","rucket-66","rucket-67","rucket-68","rucket-69","rucket-70","rucket-71","rucket-72","rucket-73","rucket-74","rucket-75","rucket-76","rucket-77","rucket-78","rucket-79","rucket-80","rucket-81","rucket-82","rucket-83","rucket-84","rucket-85","rucket-86","rucket-87","rucket-88","rucket-89","rucket-90","rucket-91","rucket-92","rucket-93","rucket-94","rucket-95","rucket-96","rucket-97","rucket-98","rucket-99"]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
 ---
+# Source: rucket/templates/secret-job.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: rucket-create-secret
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]} # Kubernetes cannot restrict this verb to a name.
+  - {apiGroups: [""], resources: [secrets], resourceNames: ["rucket-generated-tls"], verbs: [get, patch]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+---
 # Source: rucket/templates/serviceaccount.yaml
 # The init container opens the readiness gate of its pod, so that the pod does not depend on the guard.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1341,6 +1601,21 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
 subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
 
 ---
+# Source: rucket/templates/secret-job.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: rucket-create-secret
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-create-secret}
+subjects: [{kind: ServiceAccount, name: rucket-create-secret, namespace: "default"}]
+
+---
 # Source: rucket/templates/serviceaccount.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -1369,6 +1644,8 @@ metadata:
     app.kubernetes.io/name: rucket
     app.kubernetes.io/version: 0.7.0
     helm.sh/chart: rucket-0.7.0
+  annotations:
+    traefik.ingress.kubernetes.io/service.serversscheme: https
 spec:
   type: ClusterIP
   selector:
@@ -1376,7 +1653,7 @@ spec:
     app.kubernetes.io/instance: "rucket"
   ports:
     - name: s3
-      port: 80
+      port: 443
       targetPort: s3
 ---
 # Source: rucket/templates/service.yaml
@@ -1430,7 +1707,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: ae0d7154bed59574fb2e37f4981c28808ca7dd7799dd87b880439e8ae51e16a6
+        checksum/scripts: 6a4060b74e892c1e5bb7278b81d2929587d6d1f8fac73ed887185b166ec91f68
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"
@@ -1474,6 +1751,7 @@ spec:
             - {name: scripts, mountPath: /scripts}
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: credentials, mountPath: /secrets/credentials}
+            - {name: tls, mountPath: /secrets/tls}
       volumes:
         - {name: scripts, configMap: {name: "rucket"}}
         -
@@ -1489,6 +1767,7 @@ spec:
             secretName: "rucket"
             optional: true
             items: [{key: access_key, path: access_key}, {key: secret_key, path: secret_key}]
+        - {name: tls, secret: {secretName: "rucket-generated-tls", optional: true, items: [{key: ca.crt, path: ca.crt}]}}
 ---
 # Source: rucket/templates/statefulset.yaml
 apiVersion: apps/v1
@@ -1502,7 +1781,7 @@ metadata:
     app.kubernetes.io/version: 0.7.0
     helm.sh/chart: rucket-0.7.0
   annotations:
-    checksum/pod: c0631b8b5a615cbfb73124ae2b81202ac92211ceb5053f211400949b9d33e9af
+    checksum/pod: 8ece1f4b33394aa1e0072614fdcdf2978c8039321c3ed26acce7aeff0e9522ae
     rucket/drains-on-rollback: "true"
 spec:
   replicas: 3
@@ -1519,7 +1798,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket
       annotations:
-        checksum/settings: de46c1ffe064ba8173a273a2922f09d5e4e8ccf04dc82c1d9cc7cb6f218de84c
+        checksum/settings: 59f0bafb3f4681a849ec4ad219bec93350f59c435b3901217de854fbe07f714f
         checksum/credentials: e0da8a1bc4a0eef9773284a300677fe950526fea159b3c12d2e141ee23f16917
         kubectl.kubernetes.io/default-container: rucket
     spec:
@@ -1537,17 +1816,15 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - podAffinityTerm:
-              labelSelector:
-                matchExpressions:
-                - key: statefulset.kubernetes.io/pod-name
-                  operator: Exists
-                matchLabels:
-                  app.kubernetes.io/instance: rucket
-                  app.kubernetes.io/name: rucket
-              topologyKey: kubernetes.io/hostname
-            weight: 100
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: Exists
+              matchLabels:
+                app.kubernetes.io/instance: rucket
+                app.kubernetes.io/name: rucket
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -1581,17 +1858,19 @@ spec:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: PODS_URL, value: "http://{}.rucket-headless.default.svc.cluster.local:9000"}
+            - {name: PODS_URL, value: "https://{}.rucket-headless.default.svc.cluster.local:9000"}
             - name: RUCKET_ACCESS_KEY
               valueFrom: {secretKeyRef: {name: "rucket", key: access_key}}
             - name: RUCKET_SECRET_KEY
               valueFrom: {secretKeyRef: {name: "rucket", key: secret_key}}
+            - {name: SSL_CERT_FILE, value: /tls/ca.crt}
             - {name: ZONES, value: "true"}
             - {name: GUARDED, value: "true"}
           volumeMounts:
             - {name: config, mountPath: /config}
             - {name: settings, mountPath: /etc/rucket}
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            - {name: tls, mountPath: /tls}
       containers:
         - name: rucket
           image: rucket:0.7.0
@@ -1618,17 +1897,17 @@ spec:
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}} # wait until Services stop routing new connections here
           startupProbe:
-            httpGet: {path: /minio/health/live, port: s3, scheme: HTTP}
+            httpGet: {path: /minio/health/live, port: s3, scheme: HTTPS}
             failureThreshold: 720
             periodSeconds: 5
           livenessProbe:
-            httpGet: {path: /minio/health/live, port: s3, scheme: HTTP}
+            httpGet: {path: /minio/health/live, port: s3, scheme: HTTPS}
             failureThreshold: 6
             periodSeconds: 10
             timeoutSeconds: 5
           readinessProbe:
-            # A region that is catching up needs its Services for replication and administration. Its clients get 503.
-            httpGet: {path: "/minio/health/ready", port: s3, scheme: HTTP}
+            # A region that is catching up or being restored needs its Services for replication and administration. Its clients get 503.
+            httpGet: {path: "/minio/health/ready?scope=node", port: s3, scheme: HTTPS}
             failureThreshold: 2
             periodSeconds: 5
             timeoutSeconds: 6
@@ -1636,6 +1915,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: settings, mountPath: /etc/rucket}
             - {name: tmp, mountPath: /tmp}
+            - {name: tls, mountPath: /tls}
       volumes:
         - {name: tmp, emptyDir: {}}
         - {name: config, configMap: {name: "rucket"}}
@@ -1647,6 +1927,11 @@ spec:
             sources:
               - serviceAccountToken: {path: token, expirationSeconds: 3600}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+        - name: tls
+          secret:
+            secretName: "rucket-generated-tls"
+            defaultMode: 0440
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -1659,3 +1944,109 @@ spec:
         accessModes:
           - ReadWriteOnce
         resources: {requests: {storage: "100Gi"}}
+
+---
+# Source: rucket/templates/secret-job.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: rucket-create-secret-58051e82
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: rucket-0.7.0
+spec:
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: create-secret
+        app.kubernetes.io/instance: rucket
+        app.kubernetes.io/name: rucket-create-secret
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - command:
+        - python3
+        - /scripts/create_secret.py
+        env:
+        - name: NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
+        - name: NAME
+          value: rucket
+        - name: PODS_DOMAIN
+          value: rucket-headless.default.svc.cluster.local
+        - name: ACCESS_KEY
+          value: admin
+        - name: RELEASE
+          value: rucket
+        - name: TLS_NAMES
+          value: '*.rucket-headless.default.svc.cluster.local rucket rucket.default rucket.default.svc
+            rucket.default.svc.cluster.local rucket-console rucket-console.default rucket-console.default.svc
+            rucket-console.default.svc.cluster.local localhost 127.0.0.1 ::1'
+        image: rucket:0.7.0
+        imagePullPolicy: IfNotPresent
+        name: create-secret
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /scripts
+          name: scripts
+        - mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+          name: kubernetes
+          readOnly: true
+        - mountPath: /secrets/credentials
+          name: credentials
+        - mountPath: /secrets/tls
+          name: tls
+      enableServiceLinks: false
+      restartPolicy: OnFailure
+      securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: rucket-create-secret
+      volumes:
+      - configMap:
+          name: rucket
+        name: scripts
+      - name: kubernetes
+        projected:
+          defaultMode: 288
+          sources:
+          - serviceAccountToken:
+              expirationSeconds: 3600
+              path: token
+          - configMap:
+              items:
+              - key: ca.crt
+                path: ca.crt
+              name: kube-root-ca.crt
+      - name: credentials
+        secret:
+          items:
+          - key: access_key
+            path: access_key
+          - key: secret_key
+            path: secret_key
+          optional: true
+          secretName: rucket
+      - name: tls
+        secret:
+          items:
+          - key: ca.crt
+            path: ca.crt
+          optional: true
+          secretName: rucket-generated-tls

@@ -1,6 +1,6 @@
 """Two replicating regions of three hosts each."""
 
-from rucket_platform import Host, Node, Region, Stack, deploy
+from rucket_platform import Host, Node, Region, Stack, Tls, deploy
 
 hosts, regions = [], []
 for region in ("eu", "us"):
@@ -8,4 +8,4 @@ for region in ("eu", "us"):
     hosts += [Host(name=name, address=f"{name}.example.com") for name in names]
     regions.append(Region(name=region, nodes=[Node(name=name, host=name) for name in names]))
 
-deploy(Stack(substrate="hosts", hosts=hosts, regions=regions, replicate=True))
+deploy(Stack(substrate="hosts", hosts=hosts, regions=regions, replicate=True, tls=Tls()))

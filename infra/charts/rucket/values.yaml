@@ -109,12 +109,18 @@ persistence:
 # the zone requires a ClusterRole that can get nodes. With `false`, only the name is used.
 zones: true
 
+# The pods serve HTTPS. Without `existingSecret`, the chart generates a CA and a certificate, and keeps them in the
+# Secret NAME-generated-tls. Clients need its `ca.crt`.
 tls:
+  # `false` serves plain HTTP, which exposes new secret keys and objects to the network. `null` is like `true`, but
+  # refuses to upgrade a release that serves plain HTTP, because its clients need a new URL.
+  enabled: null
+  names: [] # additional DNS names and IP addresses for the generated certificate, such as those of a load balancer
   existingSecret: "" # a kubernetes.io/tls Secret. deploy-kubernetes.md lists the required names.
 
 service:
   type: ClusterIP
-  port: 80
+  port: null # 443, or 80 without TLS
   nodePort: null
   loadBalancerClass: ""
   loadBalancerSourceRanges: [] # the client networks that a load balancer admits, such as [192.0.2.0/24]
@@ -128,7 +134,7 @@ ingress:
   className: ""
   annotations: {} # raise the body size limit, for example with nginx.ingress.kubernetes.io/proxy-body-size: "0"
   hosts: [s3.example.com]
-  tls: []
+  tls: [] # required unless tls.enabled is false
   #  - {secretName: s3-tls, hosts: [s3.example.com]}
 
 # The web console. See docs/guides/console.md.
@@ -143,7 +149,7 @@ console:
     enabled: false
     className: ""
     annotations: {} # raise the body size limit, as for the S3 ingress
-    tls: []
+    tls: [] # required unless tls.enabled is false
 
 # Replication between regions. See docs/guides/regions.md.
 geo:
@@ -158,6 +164,8 @@ geo:
     loadBalancerSourceRanges: [] # the networks of the other regions
     annotations: {}
 
+# Metrics have no authentication, and contain bucket names. They listen only on each pod's loopback address, unless
+# you enable `serviceMonitor` or set `networkPolicy.metricsFrom`.
 metrics:
   serviceMonitor:
     enabled: false # needs the Prometheus operator
@@ -182,10 +190,14 @@ canary:
   storageClass: "" # defaults to persistence.storageClass
   resources: {}
 
-# Restricts the node-to-node ports to the pods of this release.
+# Restricts the node-to-node ports to the pods of this release, and the metrics to Prometheus. Ports of sidecars need a
+# policy of your own.
 networkPolicy:
-  enabled: false
-  metricsFrom: [] # the NetworkPolicy peers that may scrape metrics. Empty allows all.
+  enabled: true
+  clientsFrom: [] # the NetworkPolicy peers that may use the S3 API and the console. Empty allows all.
+  # The NetworkPolicy peers that may scrape metrics. With metrics.serviceMonitor, the default is the pods of the
+  # Prometheus operator in all namespaces.
+  metricsFrom: []
 
 resources: {}
 #  requests: {cpu: "1", memory: 1Gi}
@@ -216,9 +228,10 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Keeps pods on different machines: soft, hard (a pod stays Pending otherwise) or none.
+# `hard` requires a separate machine for each pod, and a pod stays Pending without one. `soft` prefers separate
+# machines, and `none` has no rule. With these two, the failure of one machine can stop the cluster or lose data.
 # `affinity.podAntiAffinity` replaces this rule.
-podAntiAffinity: soft
+podAntiAffinity: hard
 # By default, pods are spread as evenly as possible over zones and Kubernetes nodes.
 topologySpreadConstraints: []
 terminationGracePeriodSeconds: 30

@@ -21,6 +21,7 @@ from rucket_platform.settings_file.replication_section import (
     address_settings,
     target_settings,
 )
+from rucket_platform.topology import pod_tls
 from rucket_platform.topology.copies import copy_links, routing_of
 
 if TYPE_CHECKING:
@@ -104,13 +105,15 @@ class BucketLinks:
 
     def address(self, source: str, destination: str) -> dict[str, Any]:
         """Return the settings with which the nodes of one region connect to another region."""
-        nodes = self._topology.region_named(destination).nodes
-        hosts = [node.host for node in nodes]
+        region = self._topology.region_named(destination)
+        hosts = [node.host for node in region.nodes]
         build = partial(address_settings, source, destination)
         settings = with_addresses(self._topology, self._addresses, hosts, build)
         if isinstance(settings, pulumi.Output):
             # Only the values depend on the addresses of new hosts.
             settings = {key: settings[key] for key in build(self._topology)}
-        if nodes and self._certificates is not None:
+        pods = region.kubernetes
+        needs_ca = pods is None or pod_tls.clients_need_stack_ca(pods, self._topology)
+        if needs_ca and self._certificates is not None:
             settings["ca_pem"] = self._certificates.authority.apply(lambda pem: pem or "")
         return settings

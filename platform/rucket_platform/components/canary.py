@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.topology import pod_tls
 from rucket_platform.topology.canary import BUCKET, PREFIX, directions, user_name
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def canary_config(
     for region in topology.regions:
         found = outputs[region.name]
         key = found["users"][user_name(region.name)]["access_keys"][0]
-        service = _service_url(region, beside)
+        service = _service_url(region, beside, topology)
         regions.append(
             {
                 "name": region.name,
@@ -45,17 +46,15 @@ def canary_config(
     return pulumi.Output.secret(text)
 
 
-def _service_url(region: Region, beside: Pods | None) -> str | None:
+def _service_url(region: Region, beside: Pods | None, topology: Topology) -> str | None:
     """Return the URL of a region's Service, if the canary's pod can use that URL.
 
-    The declared endpoint may be a forwarded port on the operator's machine. With TLS, only the
-    declared endpoint is known to have a trusted certificate.
+    The declared endpoint may be a forwarded port on the operator's machine. If clients do not use
+    the stack's CA, only the declared endpoint is known to have a trusted certificate.
     """
     pods = region.kubernetes
     if pods is None or beside is None or pods.context != beside.context:
         return None
-    if (pods.values.get("tls") or {}).get("existingSecret"):
+    if pod_tls.serves_tls(pods, topology) and not pod_tls.clients_need_stack_ca(pods, topology):
         return None
-    name = pods.values.get("fullnameOverride") or region.name
-    port = (pods.values.get("service") or {}).get("port", 80)
-    return f"http://{name}.{pods.namespace}.svc:{port}"
+    return pod_tls.service_url(region.name, pods, topology)

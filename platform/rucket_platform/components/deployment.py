@@ -10,6 +10,7 @@ import pulumi
 from rucket_platform.components.backups import with_backup_settings
 from rucket_platform.components.bucket_links import BucketLinks
 from rucket_platform.components.encryption import DeliveredKeys
+from rucket_platform.components.exposure import check_exposure
 from rucket_platform.components.host_address import (
     HostAddress,
     properties_of,
@@ -26,7 +27,11 @@ from rucket_platform.components.host_region import (
 from rucket_platform.components.identity import declare_identity, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
-from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
+from rucket_platform.components.kubernetes_region import (
+    PODS,
+    KubernetesRegion,
+    KubernetesRegionArgs,
+)
 from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
@@ -55,7 +60,7 @@ from rucket_platform.provider.resources import (
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.backup_section import backup_settings
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
-from rucket_platform.topology import DataRemoval
+from rucket_platform.topology import DataRemoval, pod_tls
 from rucket_platform.topology.backups import BACKUP, destinations_first
 from rucket_platform.topology.encryption import declared_key_digests, key_digest
 
@@ -108,6 +113,7 @@ class Deployment(pulumi.ComponentResource):
     ) -> None:
         exit_quietly_when_interrupted()
         check_restore(args.topology)
+        check_exposure(args.topology, args.addresses)
         owner, opts = declare_identity(name, opts)
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
@@ -189,9 +195,7 @@ class Deployment(pulumi.ComponentResource):
                 host_args = HostRegionArgs(**args, hosts=hosts, check=check)
                 regions[region.name] = HostRegion(region.name, host_args, self._child_options())
             else:
-                kubernetes_args = KubernetesRegionArgs(
-                    **{**args, "certificates": None}, topology=topology, hosts=hosts
-                )
+                kubernetes_args = KubernetesRegionArgs(**args, topology=topology, hosts=hosts)
                 regions[region.name] = KubernetesRegion(
                     region.name, kubernetes_args, self._child_options()
                 )
@@ -301,6 +305,11 @@ class Deployment(pulumi.ComponentResource):
                 f"{region.name}/{node.name}": self._certificate_names(node)
                 for region in declared.regions
                 for node in region.nodes
+            }
+            | {
+                f"{region.name}/{PODS}": pod_tls.certificate_names(region.name, region.kubernetes)
+                for region in declared.regions
+                if region.kubernetes and pod_tls.has_stack_certificate(region.kubernetes, declared)
             },
             more_names=[*tls.names, *self._args.names, *self._load_balancer_addresses()],
             given_certificate=tls.certificate,

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pulumi
 
 from rucket_platform.components.kubernetes_locations import chart_secret
+from rucket_platform.components.pod_secrets import with_certificate
 from rucket_platform.components.region import Region, RegionArgs
 from rucket_platform.provider.regions.credentials import obsolete_directory
 from rucket_platform.provider.resources import (
@@ -19,7 +20,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.settings_file.host_addresses import replication_addresses
 from rucket_platform.substrates.helm_releases import chart_digest
-from rucket_platform.topology import DataRemoval
+from rucket_platform.topology import DataRemoval, pod_tls
 from rucket_platform.topology.value_checks import is_dns_name
 
 if TYPE_CHECKING:
@@ -30,6 +31,9 @@ if TYPE_CHECKING:
 
 IMAGE: Final = "RUCKET_PODS_IMAGE"
 """The environment variable that overrides the stack file's image during a rollback."""
+
+PODS: Final = "pods"
+"""The name that stands for all nodes of the region in `Certificates`."""
 
 _CANARY_VALUES: Final = (
     *("canary", "commonLabels", "global", "image", "imagePullSecrets", "metrics", "networkPolicy"),
@@ -62,6 +66,10 @@ class KubernetesRegion(Region):
         context = {} if pods.context is None else {"context": pods.context}
         return {"kubernetes": {"namespace": pods.namespace, **context}}
 
+    def _ca_outputs(self) -> dict[str, Any]:
+        is_needed = pod_tls.clients_need_stack_ca(self._pods, self._args.topology)
+        return super()._ca_outputs() if is_needed else {}
+
     def _credentials_args(self) -> CredentialsArgs:
         pods = self._pods
         names = [f"{self._name}-{number}" for number in range(pods.replicas)]
@@ -76,12 +84,18 @@ class KubernetesRegion(Region):
 
     def _create_nodes(self) -> Sequence[HelmRelease]:
         args, pods = self._args, self._pods
+        values = deep_merge(self._values(), pods.values)
+        if pod_tls.has_stack_certificate(pods, args.topology):
+            assert args.certificates is not None
+            issued = args.certificates.of(f"{args.region.name}/{PODS}")
+            values = with_certificate(values, args.region.name, issued)
+        service = pod_tls.service_url(args.region.name, pods, args.topology)
         release = HelmReleaseArgs(
             region=args.region.name,
             namespace=pods.namespace,
             context=pods.context,
-            endpoint=pods.endpoint or f"http://{args.region.name}.{pods.namespace}.svc",
-            values=pulumi.Output.from_input(deep_merge(self._values(), pods.values)),
+            endpoint=pods.endpoint or _without_default_port(service),
+            values=pulumi.Output.from_input(values),
             start_timeout_s=args.start_timeout_s,
             stack=None if args.hosts is None else args.hosts.stack,
             image=args.image,
@@ -115,6 +129,12 @@ class KubernetesRegion(Region):
                 "whenDeleted": "Retain" if self._args.data is DataRemoval.KEEP else "Delete"
             },
         }
+        if not pod_tls.serves_tls(pods, self._args.topology):
+            values["tls"] = {"enabled": False}
+        elif self._args.topology.tls is not None and self._args.hosts is None:
+            # Beside hosts, `tls` has not always applied to pods. The chart must then ask before it
+            # changes the URL of a running region.
+            values["tls"] = {"enabled": True}
         if self._args.topology.monitoring is not None:
             values["metrics"] = self._monitoring()
         if self._args.master_keys is not None:
@@ -194,6 +214,10 @@ def deep_merge(values: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[
         else:
             result[key] = value
     return result
+
+
+def _without_default_port(url: str) -> str:
+    return url.removesuffix(":443" if url.startswith("https:") else ":80")
 
 
 def _split_image(image: str) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""Passes secret settings to pods in a Secret, because the chart's ConfigMap is readable."""
+"""Passes keys and secret settings to pods in Secrets, because the chart's ConfigMap is readable."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import hashlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+import pulumi
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
-
-    import pulumi
 
     from rucket_platform.topology import Region
 
@@ -20,7 +20,7 @@ def with_secret_setting(region: Region, section: str, key: str, text: pulumi.Out
     assert region.kubernetes is not None
     values, name = region.kubernetes.values, _secret_name(region.name, section, key)
     # The provider encrypts every chart value whose key is `secret` in the state.
-    data = {"secret": text.apply(lambda known: base64.b64encode(known.encode()).decode())}
+    data = {"secret": text.apply(_encoded)}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
     variable = {
         "name": f"RUCKET__{section}__{key}".upper(),
@@ -37,6 +37,23 @@ def with_secret_setting(region: Region, section: str, key: str, text: pulumi.Out
     return replace(region, kubernetes=replace(region.kubernetes, values=values))
 
 
+def with_certificate(
+    values: Mapping[str, Any], region: str, issued: Mapping[str, pulumi.Input[Any]]
+) -> dict[str, Any]:
+    """Return chart values whose pods serve a certificate from `Certificates.of`."""
+    name = f"{region}-stack-tls"
+    files = {"tls.crt": "certificate", "tls.key": "certificate_key", "ca.crt": "authority"}
+    data = {
+        file: pulumi.Output.from_input(issued[key]).apply(_encoded) for file, key in files.items()
+    }
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
+    return {
+        **values,
+        "tls": {**(values.get("tls") or {}), "existingSecret": name},
+        "extraObjects": [*(values.get("extraObjects") or ()), secret],
+    }
+
+
 def secret_setting(values: Mapping[str, Any], region: str, section: str, key: str) -> str | None:
     """Return the text that `with_secret_setting` has put into a release's recorded values."""
     for manifest in values.get("extraObjects") or ():
@@ -47,6 +64,10 @@ def secret_setting(values: Mapping[str, Any], region: str, section: str, key: st
             case _:
                 pass  # The operator's own objects can have any shape.
     return None
+
+
+def _encoded(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
 
 
 def _secret_name(region: str, section: str, key: str) -> str:

@@ -126,6 +126,8 @@ class RucketContainer(DockerContainer):
         self._users: dict[str, RucketUser] = {}
         self._publish_address = publish_address
         self._start_timeout_s = start_timeout_s
+        # The engine cannot publish a port that listens on the container's loopback address.
+        self.with_setting("metrics", "bind", "0.0.0.0")
         for section, values in (settings or {}).items():
             for key, value in values.items():
                 self.with_setting(section, key, value)

@@ -240,7 +240,7 @@ CHANGES = (
         "and keep their data.",
     ),
     Change(
-        _field_paths("tls", "names", "certificate", "key", "authority"),
+        (*_field_paths("tls", "names", "certificate", "key", "authority"), "allow_plain_http"),
         _ROLLING,
         "Nodes load a new certificate without a restart. Turning TLS on or off restarts them.",
     ),

@@ -62,9 +62,13 @@ def replication_addresses(topology: Topology) -> list[str]:
 
 
 def host_metrics_settings(host: Host) -> dict[str, Any]:
-    """Return `[metrics]` settings that bind to the region's private network if possible."""
-    address = host.internal_address
-    return {"bind": address if _is_ip(address) else wildcard_address(host)}
+    """Return `[metrics]` settings that keep the unauthenticated metrics away from clients."""
+    return {"bind": private_ip_address(host) or "127.0.0.1"}
+
+
+def private_ip_address(host: Host) -> str | None:
+    """Return the host's private address if it is declared, and if a server can bind to it."""
+    return host.private_address if _is_ip(host.private_address or "") else None
 
 
 def ports_of(node: Node, topology: Topology) -> list[int]:

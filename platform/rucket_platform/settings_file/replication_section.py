@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.settings_file.cluster_section import loopback_host
 from rucket_platform.settings_file.server_config import join_address
+from rucket_platform.topology import pod_tls
 
 if TYPE_CHECKING:
     from rucket_platform.topology import Pods, Region, Topology
@@ -28,7 +29,9 @@ def address_settings(source_name: str, destination_name: str, topology: Topology
         url, *others = _node_urls(destination, topology)
         address: dict[str, Any] = {"url": url, **({"fallback_urls": others} if others else {})}
     else:
-        address = _service_address(destination.name, destination.kubernetes, source.kubernetes)
+        address = _service_address(
+            destination.name, destination.kubernetes, source.kubernetes, topology
+        )
     return {"region": destination.s3_region, **address}
 
 
@@ -46,18 +49,14 @@ def _node_urls(region: Region, topology: Topology) -> list[str]:
     return urls
 
 
-def _service_address(region: str, pods: Pods, source: Pods | None) -> dict[str, Any]:
+def _service_address(
+    region: str, pods: Pods, source: Pods | None, topology: Topology
+) -> dict[str, Any]:
     """Prefer the Service within one cluster, where `endpoint` may be a forwarded local port."""
     if source is not None and source.context == pods.context:
-        name = pods.values.get("fullnameOverride") or region
-        port = int((pods.values.get("service") or {}).get("port") or 80)
-        service = f"{name}.{pods.namespace}.svc:{port}"
-        if not _has_tls(pods):
-            return {"url": f"http://{service}"}
-        if _has_tls(source):
-            return {"url": f"https://{service}", "ca_file": _POD_CA_FILE}
+        url = pod_tls.service_url(region, pods, topology)
+        if not pod_tls.serves_tls(pods, topology) or pod_tls.clients_need_stack_ca(pods, topology):
+            return {"url": url}
+        if pod_tls.has_own_certificate(pods) and pod_tls.has_own_certificate(source):
+            return {"url": url, "ca_file": _POD_CA_FILE}
     return {"url": pods.endpoint}
-
-
-def _has_tls(pods: Pods) -> bool:
-    return bool((pods.values.get("tls") or {}).get("existingSecret"))

@@ -71,7 +71,6 @@ _OWNED_SETTINGS: Mapping[tuple[str, str], str] = {
     ("auth", "users"): "the region's users",
     ("console", "enabled"): "the node's console_port, or console.enabled in kubernetes.values",
     ("console", "bind"): "the topology's bind and the node's console_port",
-    ("metrics", "bind"): "the topology's bind",
     ("metrics", "port"): "the node's metrics_port",
     ("metrics", "enabled"): "the topology (metrics are always on)",
     **dict.fromkeys(
@@ -114,6 +113,7 @@ def read_topology(config: object) -> Topology:
             for position, region in enumerate(stack.regions)
         ),
         tls=None if stack.tls is None else _tls(stack.tls),
+        allow_plain_http=stack.allow_plain_http,
         monitoring=None if stack.monitoring is None else _monitoring(stack.monitoring),
         encryption=None if stack.encryption is None else Encryption(**dict(stack.encryption)),
     )

@@ -129,7 +129,8 @@ class Host(Section):
     address: Text | None = None
     """The IP address or DNS name used by clients, other regions and SSH. The default is `name`."""
     private_address: Text | None = None
-    """The address used for traffic within the region and for metrics. The default is `address`."""
+    """The address used for traffic within the region. The default is `address`. If you set an IP
+    address, the metrics listen on it. Otherwise they listen only on loopback."""
     replication_address: Text | None = None
     """The address that other regions use instead of `address`, such as an address in a VPN."""
     user: Text | None = None
@@ -536,9 +537,12 @@ class Stack(Section):
     endpoint: Endpoint | None = None
     """Run a load balancer in front of the regions."""
     tls: Tls | None = None
-    """Serve HTTPS. Use `{}` for the default options. If this field is omitted, nodes serve plain
-    HTTP.
+    """Serve HTTPS. Use `{}` for the default options. Outside loopback, a stack needs this field or
+    `allow_plain_http`.
     """
+    allow_plain_http: Flag = False
+    """Allow plain HTTP outside loopback, which exposes new secret keys and objects to the
+    network."""
     encryption: Encryption | None = None
     """Generate a master key. Use `{}` for the default options, and save the key with `rucketctl
     secrets`."""

@@ -48,11 +48,11 @@ def _release() -> str:
 def deploy_stack_file() -> None:
     """Declare the deployment that the current stack file describes, and export its outputs."""
     try:
-        topology = stack_topology()
+        deployment = _declare(stack_topology(), {}, (), None)
     except TopologyError as error:
         pulumi.log.error(f"Pulumi.{pulumi.get_stack()}.yaml: {error}")
         sys.exit(1)
-    _export(_declare(topology, {}, (), None))
+    _export(deployment)
 
 
 def deploy(

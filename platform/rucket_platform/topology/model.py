@@ -374,6 +374,7 @@ class Topology:
     tls: Tls | None = None
     monitoring: Monitoring | None = None
     encryption: Encryption | None = None
+    allow_plain_http: bool = False
 
     @property
     def has_pods(self) -> bool:

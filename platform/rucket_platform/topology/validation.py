@@ -115,17 +115,17 @@ def _check_tls(topology: Topology) -> None:
     tls = topology.tls
     if tls is None:
         return
-    if topology.has_pods and not topology.hosts:
+    if topology.has_pods and not topology.hosts and tls.certificate is not None:
         raise TopologyError(
-            "tls",
+            "tls.certificate",
             "this field applies only to nodes outside Kubernetes. For pods, set "
             "`tls.existingSecret` in the chart's values.",
         )
-    if topology.image is not None and not topology.hosts:
+    if topology.image is not None and not topology.hosts and not topology.has_pods:
         raise TopologyError(
             "tls",
-            "this field applies only to `substrate: processes` and `substrate: hosts`. For "
-            "containers, terminate TLS in a reverse proxy.",
+            "this field does not apply to `substrate: containers`. Terminate TLS in a reverse "
+            "proxy.",
         )
     if (tls.certificate is None) != (tls.key is None):
         missing = "certificate" if tls.certificate is None else "key"

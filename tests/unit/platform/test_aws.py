@@ -214,7 +214,7 @@ def test_clients_may_have_a_certificate_of_aws_instead() -> None:
     assert sealed["given"]["Listener rucket"]["ssl_policy"] == "ELBSecurityPolicy-TLS13-1-2-2021-06"
     assert "ssl_policy" not in as_it_stands()["given"]["Listener rucket"]
     assert sealed["exports"]["endpoint_has_public_certificate"]
-    plain = made(tls=None)
+    plain = made(tls=None, allow_plain_http=True)
     assert balanced(plain) == ("TCP", 80, "TCP", "HTTP", "http://rucket.elb.example.com")
 
 

@@ -51,7 +51,9 @@ def test_the_names_and_the_port_are_reserved_only_with_a_canary(region, message)
 
 
 def test_on_hosts_the_canary_runs_beside_prometheus():
-    resources = given("hosts", monitoring={**_ON, "host": "eu-a"})
+    resources = given(
+        "hosts", monitoring={**_ON, "host": "eu-a"}, settings={"metrics": {"bind": "0.0.0.0"}}
+    )
 
     inputs, prometheus = resources["Canary hosts-canary"], resources["Monitoring hosts-monitoring"]
     assert (inputs["host"], inputs["port"]) == (prometheus["host"], prometheus["canary_port"])
@@ -61,15 +63,15 @@ def test_on_hosts_the_canary_runs_beside_prometheus():
 
 def test_a_pod_uses_services_in_its_own_cluster_and_endpoints_elsewhere():
     values = {"persistence": {"storageClass": "ssd", "size": "5Gi"}, "nodeSelector": {"a": "b"}}
-    near = {"namespace": "one", "endpoint": "http://127.0.0.1:8000", "values": values}
-    far = {"namespace": "two", "endpoint": "http://us.example.com", "context": "far"}
+    near = {"namespace": "one", "endpoint": "https://127.0.0.1:8000", "values": values}
+    far = {"namespace": "two", "endpoint": "https://us.example.com", "context": "far"}
     regions = [{"name": "eu", "kubernetes": near}, {"name": "us", "kubernetes": far}]
 
     resources = given("kubernetes", monitoring=_ON, regions=regions, replicate=False)
 
     inputs = resources["CanaryPod kubernetes-canary"]
     endpoints = [one["endpoints"] for one in json.loads(inputs["config"]["value"])["regions"]]
-    assert endpoints == [["http://eu.one.svc:80"], ["http://us-pods"]]
+    assert endpoints == [["https://eu.one.svc:443"], ["http://us-pods"]]
     assert inputs["chart_values"]["persistence"] == {"storageClass": "ssd"}
     assert inputs["chart_values"]["nodeSelector"] == {"a": "b"}
 

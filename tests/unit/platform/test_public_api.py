@@ -59,6 +59,7 @@ def test_the_example_declares_the_same_two_replicating_regions_as_a_stack_file()
     stack_file = {
         "substrate": "hosts",
         "replicate": True,
+        "tls": {},
         "hosts": [{"name": n, "address": f"{n}.example.com"} for r in names for n in names[r]],
         "regions": [
             {"name": r, "nodes": [{"name": n, "host": n} for n in names[r]]} for r in names
@@ -70,7 +71,12 @@ def test_the_example_declares_the_same_two_replicating_regions_as_a_stack_file()
     assert len([name for name in declared["given"] if name.startswith("HostNode ")]) == 6
     peers = declared["given"]["HostNode eu-eu-1"]["sections"]["geo"]["regions"]
     assert "us=us-3.example.com:9004" in peers
-    assert declared == run(REPOSITORY / "infra/__main__.py", json.dumps(stack_file))
+    from_file = run(REPOSITORY / "infra/__main__.py", json.dumps(stack_file))
+    # Each run generates its own certificates and keys.
+    pem = re.compile(r"-----BEGIN.*?-----END")
+    assert pem.sub("", json.dumps(declared, sort_keys=True)) == pem.sub(
+        "", json.dumps(from_file, sort_keys=True)
+    )
 
 
 def test_the_manual_shows_the_example():

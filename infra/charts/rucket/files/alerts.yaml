@@ -603,6 +603,16 @@ groups:
       summary: Role {{ $labels.arn }} in region {{ $labels.region }} trusts other people's repositories
       description: The trust policy allows GitHub Actions or GitLab.com without naming an owner.
       runbook: docs/reference/alerts.md#rucketroletrustsanyrepository
+- name: rucket-grants
+  rules:
+  - alert: RucketGrantNamesNobody
+    expr: max by (region, resource, principal) (rucket_grant_names_nobody) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: The policy of {{ $labels.resource }} in region {{ $labels.region }} has a grant to {{ $labels.principal }} that names nobody
+      description: The user or role did not exist when the grant was bound to an ID. No later holder of the name gets the grant.
+      runbook: docs/reference/alerts.md#rucketgrantnamesnobody
 - name: rucket-quotas
   rules:
   - alert: RucketBucketQuotaNearlyReached

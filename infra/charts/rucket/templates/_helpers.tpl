@@ -71,10 +71,6 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- printf "%s-headless.%s.svc.%s" (include "rucket.fullname" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
 
-{{- define "rucket.scheme" -}}
-{{- ternary "https" "http" (not (empty .Values.tls.existingSecret)) -}}
-{{- end -}}
-
 {{/* Renders a value as TOML, which differs from JSON only in the syntax of objects. */}}
 {{- define "rucket.toml" -}}
 {{- if kindIs "map" . -}}
@@ -91,12 +87,12 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $settings := dict
   "server" (dict "bind" "0.0.0.0:9000" "region" .Values.region)
   "storage" (dict "data_dir" "/data" "finish_upgrades" "manual")
-  "metrics" (dict "bind" "0.0.0.0" "port" 9001)
+  "metrics" (dict "bind" (ternary "127.0.0.1" "0.0.0.0" (empty (include "rucket.scrapers" .))) "port" 9001)
   "logging" (dict "format" "json") -}}
 {{- if gt (int .Values.replicaCount) 1 -}}
 {{- $_ := set $settings "cluster" (dict "discover" (printf "dns:%s:9002" (include "rucket.podsDomain" .))) -}}
 {{- end -}}
-{{- if .Values.tls.existingSecret -}}
+{{- if include "rucket.tlsSecret" . -}}
 {{- $_ := set $settings.server "tls_cert" "/tls/tls.crt" -}}
 {{- $_ := set $settings.server "tls_key" "/tls/tls.key" -}}
 {{- end -}}
@@ -221,7 +217,7 @@ expect_nodes = {{ $root.Values.replicaCount }}
   valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: access_key}}
 - name: RUCKET_SECRET_KEY
   valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: secret_key}}
-{{- if .Values.tls.existingSecret }}
+{{- if include "rucket.tlsSecret" . }}
 - {name: SSL_CERT_FILE, value: /tls/ca.crt}
 {{- end }}
 {{- end -}}

@@ -6,7 +6,7 @@
 {{- $needsToken := or $isGuarded (and $isCluster .Values.zones) }}
 {{- $scheme := include "rucket.scheme" . -}}
 metadata:
-  labels: {{- mergeOverwrite (dict) (default dict .Values.commonLabels) (default dict .Values.podLabels) (include "rucket.selector" . | fromYaml) | toYaml | nindent 4 }}
+  labels: {{- include "rucket.podLabels" . | nindent 4 }}
   annotations:
     checksum/settings: {{ include "rucket.settings" . | sha256sum }}
     {{- with .Values.nodeSettings }}
@@ -83,7 +83,7 @@ spec:
         {{- if $needsToken }}
         - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
-        {{- if .Values.tls.existingSecret }}
+        {{- if include "rucket.tlsSecret" . }}
         - {name: tls, mountPath: /tls}
         {{- end }}
     {{- with .Values.extraInitContainers }}
@@ -125,8 +125,8 @@ spec:
         httpGet: {path: /minio/health/live, port: s3, scheme: {{ upper $scheme }}}
         {{- toYaml .Values.livenessProbe | nindent 8 }}
       readinessProbe:
-        # A region that is catching up needs its Services for replication and administration. Its clients get 503.
-        httpGet: {path: "/minio/health/ready{{ if or .Values.geo.regions (not (dig "server" "serves_clients" true (.Values.settings | default dict))) }}?scope=node{{ end }}", port: s3, scheme: {{ upper $scheme }}}
+        # A region that is catching up or being restored needs its Services for replication and administration. Its clients get 503.
+        httpGet: {path: "/minio/health/ready?scope=node", port: s3, scheme: {{ upper $scheme }}}
         {{- toYaml .Values.readinessProbe | nindent 8 }}
       {{- with .Values.resources }}
       resources: {{- toYaml . | nindent 8 }}
@@ -138,7 +138,7 @@ spec:
         {{- end }}
         - {name: settings, mountPath: /etc/rucket}
         - {name: tmp, mountPath: /tmp}
-        {{- if .Values.tls.existingSecret }}
+        {{- if include "rucket.tlsSecret" . }}
         - {name: tls, mountPath: /tls}
         {{- end }}
         {{- if (.Values.database).existingSecret }}
@@ -166,8 +166,15 @@ spec:
     {{- if $needsToken }}
     - {{- include "rucket.apiToken" . | nindent 6 }}
     {{- end }}
-    {{- with .Values.tls.existingSecret }}
-    - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- with include "rucket.tlsSecret" . }}
+    - name: tls
+      secret:
+        secretName: {{ quote . }}
+        defaultMode: 0440
+        {{- if include "rucket.certificateNames" $ }}
+        {{- /* No pod gets the key of the CA. */}}
+        items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]
+        {{- end }}
     {{- end }}
     {{- with (.Values.database).existingSecret }}
     - {name: metadata-database, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
@@ -189,18 +196,38 @@ spec:
     {{- end }}
 {{- end -}}
 
+{{- define "rucket.podLabels" -}}
+{{- mergeOverwrite (dict) (default dict .Values.commonLabels) (default dict .Values.podLabels) (include "rucket.selector" . | fromYaml) | toYaml -}}
+{{- end -}}
+
 {{/*
 Keeps the pods on different machines. The topology spread constraints alone do not, because the scheduler ignores
 all of them on a machine without a zone label.
 */}}
 {{- define "rucket.antiAffinity" -}}
-{{- $mode := default "soft" .Values.podAntiAffinity }}
+{{- $mode := default "hard" .Values.podAntiAffinity }}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (include "rucket.serverSelector" . | fromYaml) }}
 {{- if and (gt (int .Values.replicaCount) 1) (not (.Values.affinity).podAntiAffinity) }}
 {{- if eq $mode "soft" }}
 podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ toJson $term }}}]}
 {{- else if eq $mode "hard" }}
 podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Refuses an upgrade that would stop a pod which the scheduler may then be unable to place. */}}
+{{- define "rucket.requireSeparateMachines" -}}
+{{- if contains "requiredDuring" (include "rucket.antiAffinity" .) }}
+{{- $machines := dict }}
+{{- range until (int .Values.replicaCount) }}
+{{- $pod := printf "%s-%d" (include "rucket.fullname" $) . }}
+{{- with dig "spec" "nodeName" "" (lookup "v1" "Pod" $.Release.Namespace $pod) }}
+{{- if hasKey $machines . }}
+{{- fail (printf "pods %s and %s both run on Kubernetes node %s, and podAntiAffinity is hard, so a restarted pod could stay Pending. Nothing was changed. Move one of these pods to another node, or set podAntiAffinity=soft to accept that one machine's failure stops several pods" (get $machines .) $pod .) }}
+{{- end }}
+{{- $_ := set $machines . $pod }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end -}}

@@ -78,15 +78,15 @@ containers:
       - {name: scripts, mountPath: /scripts}
       - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       - {name: credentials, mountPath: /secrets/credentials}
-      {{- if $root.Values.tls.existingSecret }}
+      {{- if include "rucket.tlsSecret" $root }}
       - {name: tls, mountPath: /secrets/tls}
       {{- end }}
 volumes:
   - {name: scripts, configMap: {name: {{ quote .configMap }}}}
   - {{- include "rucket.apiToken" $root | nindent 4 }}
   - {{- include "rucket.credentialsVolume" $root | nindent 4 }}
-  {{- with $root.Values.tls.existingSecret }}
-  - {name: tls, secret: {secretName: {{ quote . }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}}
+  {{- if include "rucket.tlsSecret" $root }}
+  - {{ include "rucket.caVolume" $root }}
   {{- end }}
 {{- end -}}
 

@@ -1,16 +1,21 @@
+{{/* "true" if Helm has access to Kubernetes. With access, even an empty list of Secrets is not an empty map. */}}
+{{- define "rucket.readsSecrets" -}}
+{{- if or (lookup "v1" "Secret" .Release.Namespace (include "rucket.fullname" .)) (lookup "v1" "Secret" .Release.Namespace "") }}true{{ end -}}
+{{- end -}}
+
 {{/*
 The keys that a job must generate in the cluster, separated by spaces.
 
 `helm template` and Argo CD cannot read the existing Secret, so each rendering would replace a generated value. Such a
 rendering therefore omits the Secret. It cannot merely omit the generated keys, because `kubectl apply` would then remove
-the keys that an earlier chart has rendered. With access to Kubernetes, even an empty list of Secrets is not an empty map.
+the keys that an earlier chart has rendered.
 */}}
 {{- define "rucket.keysForJob" -}}
 {{- $keys := list -}}
 {{- if not .Values.auth.secretKey }}{{ $keys = append $keys "secret_key" }}{{ end -}}
 {{- if and (gt (int .Values.replicaCount) 1) (not .Values.auth.clusterSecret) }}{{ $keys = append $keys "cluster_secret" }}{{ end -}}
 {{- if and $keys (not .Values.auth.existingSecret) -}}
-{{- if not (or (lookup "v1" "Secret" .Release.Namespace (include "rucket.fullname" .)) (lookup "v1" "Secret" .Release.Namespace "")) -}}
+{{- if not (include "rucket.readsSecrets" .) -}}
 {{- join " " $keys -}}
 {{- end -}}
 {{- end -}}
@@ -36,7 +41,7 @@ Takes the root context and the live StatefulSet.
 {{- $root := first . -}}
 {{- $auth := $root.Values.auth -}}
 {{- $pod := (last .).spec.template.spec -}}
-{{- $names := dict "root" "" "tls" "" "newRoot" (include "rucket.secret" $root) "newTls" (default "" $root.Values.tls.existingSecret) -}}
+{{- $names := dict "root" "" "tls" "" "newRoot" (include "rucket.secret" $root) "newTls" (include "rucket.tlsSecret" $root) -}}
 {{- range $pod.containers }}{{ range .env }}{{ if eq .name "RUCKET__AUTH__SECRET_KEY" }}{{ $_ := set $names "root" (dig "valueFrom" "secretKeyRef" "name" "" .) }}{{ end }}{{ end }}{{ end -}}
 {{- range $pod.volumes }}{{ if eq .name "tls" }}{{ $_ := set $names "tls" (dig "secret" "secretName" "" .) }}{{ end }}{{ end -}}
 {{- $data := dict -}}

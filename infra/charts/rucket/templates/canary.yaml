@@ -87,7 +87,7 @@ spec:
   clusterIP: None
   selector: {{- toYaml $selector | nindent 4 }}
   ports: [{name: metrics, port: 9089, protocol: TCP}]
-{{- if and (.Values.networkPolicy).enabled .Values.networkPolicy.metricsFrom }}
+{{- if include "rucket.hasNetworkPolicy" . }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -98,9 +98,11 @@ spec:
   podSelector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   policyTypes: [Ingress]
+  {{- with include "rucket.scrapers" . }}
   ingress:
     - ports: [{port: metrics}]
-      from: {{- toYaml .Values.networkPolicy.metricsFrom | nindent 8 }}
+      from: {{- . | nindent 8 }}
+  {{- end }}
 {{- end }}
 {{- if .Values.metrics.serviceMonitor.enabled }}
 ---

@@ -6,8 +6,8 @@ kind: Service
 metadata:
   name: {{ $name | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
-  {{- with (.Values.console.service).annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.serviceAnnotations" (list . (.Values.console.service).annotations) }}
+  annotations: {{- . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ default "ClusterIP" (.Values.console.service).type }}
@@ -25,8 +25,8 @@ kind: Ingress
 metadata:
   name: {{ $name | quote }}
   labels: {{- include "rucket.labels" $ | nindent 4 }}
-  {{- with .annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.ingressAnnotations" (list $ . "console.ingress") }}
+  annotations: {{- . | nindent 4 }}
   {{- end }}
 spec:
   {{- with .className }}

@@ -4,8 +4,8 @@ kind: Ingress
 metadata:
   name: {{ include "rucket.fullname" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
-  {{- with .Values.ingress.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.ingressAnnotations" (list . .Values.ingress "ingress") }}
+  annotations: {{- . | nindent 4 }}
   {{- end }}
 spec:
   {{- with .Values.ingress.className }}

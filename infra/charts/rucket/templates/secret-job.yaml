@@ -1,9 +1,12 @@
 {{- /*
-Creates the Secret if the chart is rendered without access to Kubernetes. See "rucket.keysForJob".
+Creates the Secrets if the chart is rendered without access to Kubernetes. See "rucket.keysForJob".
 The job is not a hook, because such renderings often omit the hooks.
 */}}
-{{- with $keys := include "rucket.keysForJob" . }}
+{{- $keys := include "rucket.keysForJob" . }}
+{{- $tlsNames := include "rucket.certificateForJob" . }}
+{{- if or $keys $tlsNames }}
 {{- $name := include "rucket.fullname" $ }}
+{{- $secrets := compact (list (and $keys $name) (and $tlsNames (include "rucket.tlsSecret" $))) }}
 {{- $template := dict
   "metadata" (dict "labels" (include "rucket.scriptLabels" (list $ "create-secret") | fromYaml))
   "spec" (merge (dict "restartPolicy" "OnFailure") (include "rucket.scriptPod" (dict
@@ -12,8 +15,8 @@ The job is not a hook, because such renderings often omit the hooks.
     "image" (include "rucket.image" $)
     "account" (printf "%s-create-secret" $name)
     "configMap" $name
-    "command" (concat (list "python3" "/scripts/create_secret.py") (splitList " " $keys))
-    "env" (dict "ACCESS_KEY" $.Values.auth.accessKey "RELEASE" $.Release.Name)
+    "command" (concat (list "python3" "/scripts/create_secret.py") (compact (splitList " " $keys)))
+    "env" (dict "ACCESS_KEY" $.Values.auth.accessKey "RELEASE" $.Release.Name "TLS_NAMES" $tlsNames)
     "resources" $.Values.hooks.resources
     "tolerations" $.Values.tolerations) | fromYaml)) }}
 apiVersion: batch/v1
@@ -39,7 +42,7 @@ metadata:
   labels: {{- include "rucket.labels" $ | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]} # Kubernetes cannot restrict this verb to a name.
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ quote $name }}], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: {{ toJson $secrets }}, verbs: [get, patch]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
 ---

@@ -4,8 +4,8 @@ kind: Service
 metadata:
   name: {{ include "rucket.fullname" . | quote }}
   labels: {{- include "rucket.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  {{- with include "rucket.serviceAnnotations" (list . .Values.service.annotations) }}
+  annotations: {{- . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
@@ -25,7 +25,7 @@ spec:
     {{- end }}
   ports:
     - name: s3
-      port: {{ .Values.service.port }}
+      port: {{ include "rucket.servicePort" . }}
       targetPort: s3
       {{- with .Values.service.nodePort }}
       nodePort: {{ . }}

@@ -2,6 +2,10 @@
 {{- $pod := include "rucket.pod" . }}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $restarts := and $before (ne (dig "metadata" "annotations" "checksum/pod" "" $before) (sha256sum $pod)) }}
+{{- if $restarts }}
+{{- include "rucket.requireTlsChoice" (list . $before) }}
+{{- include "rucket.requireSeparateMachines" . }}
+{{- end }}
 {{- if and $restarts (not .Values.allowUnreadyPods) }}
 {{- include "rucket.requireReadyPods" . }}
 {{- end }}

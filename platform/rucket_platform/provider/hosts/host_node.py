@@ -223,7 +223,11 @@ def _addresses(inputs: Mapping[str, Any]) -> Properties:
     if is_unknown(properties):
         return dict.fromkeys(("endpoint", "metrics"), UNKNOWN)
     host = host_of(properties)
-    metrics = join_address(host.internal_address, int(inputs["metrics_port"]))
+    sections = inputs.get("sections")
+    section = sections.get("metrics") if isinstance(sections, dict) else None
+    bind = section.get("bind") if isinstance(section, dict) else None
+    address = host.internal_address if bind in (None, UNKNOWN, "0.0.0.0", "::") else str(bind)
+    metrics = join_address(address, int(inputs["metrics_port"]))
     return {
         "endpoint": f"{scheme_of(inputs)}://{join_address(host.address, int(inputs['port']))}",
         "metrics": f"http://{metrics}/metrics",

@@ -44,7 +44,7 @@ class HelmReleaseKind(ResourceKind):
     """Manages the Helm release of a region."""
 
     token = "rucket:platform:HelmRelease"
-    secrets = frozenset({"secretKey", "clusterSecret", "secret"})
+    secrets = frozenset({"secretKey", "clusterSecret", "secret", "tls.key"})
     inputs: Mapping[str, bool] = {
         **dict.fromkeys((*_REPLACING, *_IN_PLACE), True),
         **dict.fromkeys(("context", "stack", "image", "chart", "owner"), False),

@@ -7,7 +7,7 @@ import pytest
 
 from rucket.config.replication import ReplicationSettings
 from rucket.config.sources import load_settings
-from tests.unit.platform.resource_inputs import given, up_and_preview
+from tests.unit.platform.resource_inputs import chart_values, given, up_and_preview
 
 PHOTOS = [{"name": "photos", "copies": {"regions": ["us"]}}]
 TLS = {"tls": {"existingSecret": "tls"}}
@@ -59,9 +59,11 @@ def test_pods_get_their_targets_from_a_secret(source_values, destination, url, m
         {"name": "us", "kubernetes": us},
     ]
 
-    resources = given("kubernetes", regions=regions, replicate=False)
+    resources = given(
+        "kubernetes", regions=regions, replicate=False, tls=None, allow_plain_http=True
+    )
 
-    values = resources["HelmRelease eu-pods"]["values"]
+    values = chart_values(resources, "eu")
     (secret,), (kept, variable) = values["extraObjects"], values["extraEnv"]
     monkeypatch.setenv(variable["name"], base64.b64decode(secret["data"]["secret"]).decode())
     (target,) = load_settings(None, {}).replication.targets

@@ -60,7 +60,9 @@ def test_absent_outputs_do_not_make_an_unchanged_stack_differ_in_a_preview():
     supplied = issue(create_ca("test"), ["s3.example.com"])
     tls = {"certificate": supplied.certificate, "key": supplied.key}
 
-    deployed, previewed = up_and_preview("hosts", tls=tls, monitoring={"host": "eu-a"})
+    deployed, previewed = up_and_preview(
+        "hosts", tls=tls, monitoring={"host": "eu-a"}, settings={"metrics": {"bind": "0.0.0.0"}}
+    )
 
     assert deployed[1]["monitoring"]["grafana"] is None
     assert previewed == deployed

@@ -26,7 +26,10 @@ KIND = MonitoringKind(MonitoringServices())
 
 def test_the_host_that_watches_is_one_of_the_stack() -> None:
     """It may have a node, whose ports are others."""
-    monitoring = given("hosts", monitoring={"host": "eu-a"})["Monitoring hosts-monitoring"]
+    resources = given(
+        "hosts", monitoring={"host": "eu-a"}, settings={"metrics": {"bind": "0.0.0.0"}}
+    )
+    monitoring = resources["Monitoring hosts-monitoring"]
     assert monitoring["host"]["address"] == "10.0.0.11"
 
     for wrong, reason in (

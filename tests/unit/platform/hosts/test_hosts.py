@@ -107,7 +107,7 @@ def test_nodes_on_hosts_reach_each_other_by_their_addresses() -> None:
     ]
     assert [member.location for member in members] == ["zone=a", "zone=b", "zone=c"]
     assert list(regions.addresses) == ["eu-central-1", "us-east-1"]
-    assert nodes[0]["sections"]["metrics"] == {"bind": "10.0.0.11"}
+    assert nodes[0]["sections"]["metrics"] == {"bind": "127.0.0.1"}
     check = resources["HostCheck hosts"]["nodes"][0]
     assert check["ports"] == [9000, 9001, 9002, 9003, 9004]
     assert ["10.0.0.12", 9003] in check["reaches"]

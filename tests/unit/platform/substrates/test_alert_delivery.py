@@ -124,7 +124,8 @@ def test_every_runbook_link_names_a_section_that_is_served() -> None:
 @pytest.mark.parametrize(("stack", "place"), [("local", {}), ("hosts", {"host": "eu-a"})])
 def test_the_stack_file_configures_the_alertmanagers(stack: str, place: dict[str, str]) -> None:
     urls = ["https://alerts.example.com/team"]
-    declared = given(stack, monitoring={**place, "alertmanagers": urls})
+    settings = {"metrics": {"bind": "0.0.0.0"}} if place else {}
+    declared = given(stack, monitoring={**place, "alertmanagers": urls}, settings=settings)
     wanted = inputs(alertmanagers=declared[f"Monitoring {stack}-monitoring"]["alertmanagers"])
 
     texts = monitoring_files.prometheus(

@@ -36,16 +36,16 @@ spec:
       resources: {{- toYaml . | nindent 8 }}
       {{- end }}
       env:
-        - {name: URL, value: "{{ include "rucket.scheme" . }}://{{ $name }}.{{ .Release.Namespace }}.svc:{{ .Values.service.port }}"}
+        - {name: URL, value: {{ include "rucket.serviceUrl" . | quote }}}
         - {name: REGION, value: {{ .Values.region | quote }}}
         {{- include "rucket.clientCredentials" . | nindent 8 }}
       volumeMounts:
         - {name: scripts, mountPath: /scripts}
-        {{- if .Values.tls.existingSecret }}
+        {{- if include "rucket.tlsSecret" . }}
         - {name: tls, mountPath: /tls}
         {{- end }}
   volumes:
     - {name: scripts, configMap: {name: {{ $name }}-test}}
-    {{- with .Values.tls.existingSecret }}
-    - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- if include "rucket.tlsSecret" . }}
+    - {{ include "rucket.caVolume" . }}
     {{- end }}

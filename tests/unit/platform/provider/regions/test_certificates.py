@@ -158,7 +158,7 @@ def test_a_stack_file_names_files_or_has_the_texts(tmp_path: Path) -> None:
         ({"authority": "-----BEGIN X"}, {}, "tls.authority", "supply your own certificate"),
         ({"names": ["a b"]}, {}, "tls.names[0]", "is not an IP address or a host name"),
         ({"name": "a"}, {}, "tls.name", "is not a valid key"),
-        ({}, {"substrate": "containers"}, "tls", "For containers, terminate TLS"),
+        ({}, {"substrate": "containers"}, "tls", "Terminate TLS in a reverse proxy"),
     ],
 )
 def test_a_wrong_declaration_of_tls_is_told_by_its_place(

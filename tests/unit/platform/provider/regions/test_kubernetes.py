@@ -23,7 +23,7 @@ from tests.unit.platform.fake_region import answering, compared, other, status
 from tests.unit.platform.provider.fake_helm import PLAN, helm
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate
 from tests.unit.platform.provider.hosts.local_agents import bring_up
-from tests.unit.platform.resource_inputs import given
+from tests.unit.platform.resource_inputs import chart_values, given
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -115,7 +115,7 @@ def test_regions_in_kubernetes_are_told_of_each_other() -> None:
     """By the addresses in the stack file, and with the same secrets."""
     resources = given("kubernetes")
 
-    eu, us = (resources[f"HelmRelease {name}-pods"]["values"] for name in ("eu", "us"))
+    eu, us = (chart_values(resources, name) for name in ("eu", "us"))
     assert eu["geo"]["regions"] == us["geo"]["regions"]
     settings = GeoSettings(regions=eu["geo"]["regions"], secret=eu["geo"]["secret"])
     assert str(settings.addresses[us["region"]][0]) == f"{us['geo']['service']['clusterIP']}:9004"
@@ -195,7 +195,7 @@ def test_a_region_on_hosts_and_one_in_kubernetes_are_told_of_each_other() -> Non
     resources = given("hosts", **MIXED, tls={})
 
     nodes = [resources[f"HostNode eu-eu-{host['name']}"] for host in HOSTS]
-    values = resources["HelmRelease us-pods"]["values"]
+    values = chart_values(resources, "us")
     settings = GeoSettings(regions=values["geo"]["regions"], secret=values["geo"]["secret"])
     assert {region: [str(one) for one in at] for region, at in settings.addresses.items()} == {
         "eu": ["10.0.0.11:9004", "10.0.0.12:9004", "10.0.0.13:9004"],
@@ -210,7 +210,8 @@ def test_a_region_on_hosts_and_one_in_kubernetes_are_told_of_each_other() -> Non
         )
         assert node["secret_access_key"] == values["auth"]["secretKey"]
     assert resources["Certificates hosts-certificates"]["names"].keys() == {
-        f"eu/{node['node']}" for node in nodes
+        *(f"eu/{node['node']}" for node in nodes),
+        "us/pods",
     }
 
 
@@ -243,7 +244,7 @@ def test_regions_in_kubernetes_are_watched_by_its_operator() -> None:
     """Alerts and dashboards are there once, however many regions there are."""
     resources = given("kubernetes", monitoring={})
 
-    eu, us = (resources[f"HelmRelease {name}-pods"]["values"]["metrics"] for name in ("eu", "us"))
+    eu, us = (chart_values(resources, name)["metrics"] for name in ("eu", "us"))
     assert {name: value["enabled"] for name, value in eu.items()} == dict.fromkeys(
         ("serviceMonitor", "prometheusRule", "dashboards"), True
     )
@@ -253,11 +254,11 @@ def test_regions_in_kubernetes_are_watched_by_its_operator() -> None:
 
 def test_the_prometheus_of_hosts_leaves_pods_to_the_operator() -> None:
     """It may not reach them."""
-    resources = given("hosts", **MIXED, monitoring={})
+    resources = given("hosts", **MIXED, monitoring={}, settings={"metrics": {"bind": "0.0.0.0"}})
 
     scraped = resources["Monitoring hosts-monitoring"]["scraped"]
     assert [one.partition("=")[0] for one in scraped] == ["eu/eu-a", "eu/eu-b", "eu/eu-c"]
-    values = resources["HelmRelease us-pods"]["values"]
+    values = chart_values(resources, "us")
     assert values["metrics"]["serviceMonitor"] == {"enabled": True}
 
 

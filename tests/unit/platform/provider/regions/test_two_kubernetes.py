@@ -19,7 +19,7 @@ from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus
 from tests.unit.platform.provider.fake_helm import PLAN, helm, inputs
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate
-from tests.unit.platform.resource_inputs import given
+from tests.unit.platform.resource_inputs import chart_values, given
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -49,7 +49,7 @@ def test_a_load_balancer_is_asked_for_at_the_address_of_its_region() -> None:
 
     resources = given("kubernetes", regions=regions)
 
-    eu, us = (resources[f"HelmRelease {name}-pods"]["values"]["geo"] for name in ("eu", "us"))
+    eu, us = (chart_values(resources, name)["geo"] for name in ("eu", "us"))
     assert eu["service"] == {"type": "LoadBalancer", "loadBalancerIP": "192.0.2.50"}
     assert us["service"] == {"clusterIP": "10.96.0.51"}
 
@@ -62,7 +62,7 @@ def test_kubernetes_chooses_the_address_of_a_region_with_a_dns_name() -> None:
 
     resources = given("kubernetes", regions=regions)
 
-    eu, us = (resources[f"HelmRelease {name}-pods"]["values"]["geo"] for name in ("eu", "us"))
+    eu, us = (chart_values(resources, name)["geo"] for name in ("eu", "us"))
     assert (eu["service"], us["service"]) == ({"type": "LoadBalancer"}, {})
     addresses = [entry.partition("=")[2] for entry in eu["regions"]]
     assert addresses == ["eu.store.test:9004", "us-region.store.svc:9004"]

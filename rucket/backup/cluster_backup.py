@@ -6,6 +6,7 @@ rows and can read missing blobs from its peers.
 
 from __future__ import annotations
 
+import logging
 import os
 import posixpath
 import time
@@ -15,7 +16,15 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.backup.outside_keys import KEYED_TABLES, count_outside_keys, describe_outside_keys
+from rucket.backup.cluster_keys import with_keys, wrap_earlier_keys
+from rucket.backup.key_wrapping import OperatorSecrets, describe_lost_keys, operator_secrets
+from rucket.backup.lost_sealing_key import missing_setting_error
+from rucket.backup.outside_keys import (
+    KEYED_TABLES,
+    SEALED_TABLES,
+    count_outside_keys,
+    describe_outside_keys,
+)
 from rucket.backup.scratch import scratch_directory
 from rucket.backup.store_identity import sealing_key_for, store_id_in
 from rucket.backup.succession import Predecessor, find_predecessor, require_successor
@@ -32,6 +41,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
+from rucket.model.feature_versions import WRAPPED_BACKUP_KEYS_VERSION
 from rucket.model.rotating_key import accepted_keys
 from rucket.model.watermark import Watermark
 from rucket.net.clients.failover_peer import FailoverPeer
@@ -44,6 +54,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource, is_restoring
 from rucket.service.identity.key_wrapping import count_sealed_keys
 from rucket.service.identity.resealing import successors
+from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import applied_position
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
@@ -82,6 +93,8 @@ if TYPE_CHECKING:
 
 _PUBLISH_INTERVAL_S: Final = 1.0
 
+_logger = logging.getLogger(__name__)
+
 
 @dataclass(slots=True)
 class BackupResult:
@@ -93,6 +106,7 @@ class BackupResult:
         damaged: older backups that cannot be restored because rows are missing.
         outside_secrets: a sentence for each secret that a restore needs besides the backup.
         protection: whether the reused files are locked for as long as the new files.
+        plain_key_problem: the reason why older backups may still contain the plain sealing key.
     """
 
     backup: ClusterBackup
@@ -102,6 +116,7 @@ class BackupResult:
     damaged: list[str] = field(default_factory=list)
     outside_secrets: list[str] = field(default_factory=list)
     protection: Protection = field(default_factory=Protection)
+    plain_key_problem: str = ""
 
 
 def open_target(
@@ -156,6 +171,7 @@ async def back_up_cluster(
     *,
     skip_damaged: bool,
     trusts_target: bool = True,
+    is_scheduled_target: bool = False,
     host: Host = SYSTEM_HOST,
 ) -> BackupResult:
     """Backs up all current objects and deletes expired backups.
@@ -164,6 +180,7 @@ async def back_up_cluster(
         tasks: a dedicated thread pool, because the target may be slow.
         skip_damaged: see `create_cluster_backup`.
         trusts_target: see `create_cluster_backup`.
+        is_scheduled_target: whether the target is ``backup.target``.
 
     Raises:
         OperatingError: the backup failed. Existing backups are kept.
@@ -171,7 +188,7 @@ async def back_up_cluster(
     run = tasks.run_blocking
     if context.cluster is not None:
         await context.cluster.read_barrier()
-    disk = host.open_disk()
+    disk, secrets = host.open_disk(), operator_secrets(settings)
     async with _locked(tasks, target), _hold_gc_watermark(settings, context, disk):
         with scratch_directory(settings, disk) as scratch:
             existing_backups = await run(complete_backups, target)
@@ -182,15 +199,16 @@ async def back_up_cluster(
             checkpoint = await run(_dump_index, host, settings, scratch, predecessor)
             sealing_key = context.settings.sealing_key
             earlier_ids = context.index.read(successors)
-            contained = [] if settings.auth.operator_has_sealing_key else accepted_keys(sealing_key)
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
                 created_ms,
                 await run(store_id_in, target, existing_backups, sealing_key, earlier_ids),
                 checkpoint.position,
                 (),
-                sealing_key.hex() if contained else "",
-                other_sealing_keys=tuple(key.hex() for key in contained[1:]),
+                interval_s=settings.backup.interval_s if is_scheduled_target else 0.0,
+            )
+            initial_backup = await run(
+                with_keys, initial_backup, accepted_keys(sealing_key), secrets
             )
             throttle = Throttle(context.clock, host.threads, settings.backup.max_bytes_per_s)
             window = TransferWindow(tasks, context.clock)
@@ -206,10 +224,14 @@ async def back_up_cluster(
         if settings.backup.extend_retention:
             protection = await run(protect_backup, target, backup)
         expiry = await run(expire_backups, target, keep, [*existing_backups, backup.name])
-        secrets = _describe_outside_secrets(backup, keys)
-        return BackupResult(
-            backup, problems, expiry.removed, expiry.problem, expiry.damaged, secrets, protection
+        reminders = _describe_outside_secrets(backup, keys)
+        result = BackupResult(
+            backup, problems, expiry.removed, expiry.problem, expiry.damaged, reminders, protection
         )
+        # Until the upgrade is finalized, the previous release must be able to use its backups.
+        if context.index.read(cluster_version) >= WRAPPED_BACKUP_KEYS_VERSION:
+            result.plain_key_problem = await run(wrap_earlier_keys, target, secrets)
+        return result
 
 
 def _dump_index(
@@ -321,8 +343,9 @@ async def restore_cluster(
     """Restores a backup into an empty store.
 
     Args:
-        skip_sealed_keys: if the backup's sealing key is unavailable, leaves out the access keys
-            that it encrypts, instead of refusing the restore.
+        skip_sealed_keys: if the backup needs ``auth.sealing_key`` and that key is unavailable,
+            leaves out the access keys instead of refusing the restore. A wrapped key that cannot
+            be decrypted always has that effect.
 
     Raises:
         ConfigurationError: the store is not empty, or lacks the backup's sealing key. Nothing was
@@ -332,7 +355,13 @@ async def restore_cluster(
     """
     async with loaded_rows(settings, context, target, backup, progress, host) as index:
         return await restore_rows(
-            context, target, backup, index, progress, skip_sealed_keys=skip_sealed_keys
+            context,
+            target,
+            backup,
+            index,
+            progress,
+            secrets=operator_secrets(settings),
+            skip_sealed_keys=skip_sealed_keys,
         )
 
 
@@ -361,20 +390,20 @@ async def restore_rows(
     index: Index,
     progress: Callable[[str, int, int | None], None],
     *,
+    secrets: OperatorSecrets,
     skip_sealed_keys: bool,
 ) -> RestoreReport:
     """Restores a backup whose rows are in `index`. See `restore_cluster`."""
     run, configured = context.tasks.run_blocking, context.settings.sealing_key
     sealing_key = await run(
-        index.read, lambda rows: sealing_key_for(rows, backup, configured, context.random)
+        index.read, lambda rows: sealing_key_for(rows, backup, secrets, configured, context.random)
     )
     skipped_count = 0 if sealing_key else await run(index.read, count_sealed_keys)
-    if skipped_count and not skip_sealed_keys:
-        raise ConfigurationError(
-            "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
-            "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
-            f"restore everything except the backup's {skipped_count} access keys"
-        )
+    if skipped_count and backup.wrapped_keys is None and not skip_sealed_keys:
+        raise missing_setting_error(skipped_count)
+    if skipped_count:  # A restore can take hours, so the operator may prefer to start again.
+        reason = describe_lost_keys(backup.wrapped_keys)
+        _logger.warning("this restore leaves out %d access keys: %s", skipped_count, reason)
     # A restore that has skipped keys must not be resumed as a complete restore.
     name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
     source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key)
@@ -383,14 +412,9 @@ async def restore_rows(
 
 
 def _describe_outside_secrets(backup: ClusterBackup, keys: Counter[str]) -> list[str]:
-    reminders = describe_outside_keys(f"backup {backup.name}", keys)
-    if backup.sealing_key:
-        return reminders
-    sealing = (
-        f"backup {backup.name} does not contain the sealing key. To restore its access keys, you "
-        "need that key as auth.sealing_key. See docs/guides/backup.md"
+    return describe_outside_keys(
+        f"backup {backup.name}", keys, backup.wrapped_keys, has_plain_key=bool(backup.sealing_key)
     )
-    return [sealing, *reminders]
 
 
 def _count_keys(
@@ -398,7 +422,7 @@ def _count_keys(
 ) -> Counter[str]:
     """Reads only the chunks that are not in `known`, because backups share most of their chunks."""
     counts: Counter[str] = Counter()
-    for chunk in (each for each in backup.chunks if each.table in KEYED_TABLES):
+    for chunk in (each for each in backup.chunks if each.table in KEYED_TABLES | SEALED_TABLES):
         with suppress(CorruptionError, UnknownFormatError):  # The caller reports the damage.
             if chunk not in known:
                 known[chunk] = count_outside_keys([read_chunk(target, chunk)])

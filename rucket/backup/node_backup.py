@@ -6,7 +6,7 @@
     checkpoints/POSITION.ckpt   the index rows
     blobs/                      a file for each referenced blob, verified during the copy
     devices.json                the node's device registry
-    files/                      rucket.json and keys/
+    files/                      rucket.json and keys/encryption.json
     LOCK                        locked while a backup is being written
 
 Blobs are immutable, so a later backup to the same directory copies only new blobs. Blobs that are
@@ -21,11 +21,14 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rucket.backup.key_wrapping import NO_SECRETS, OperatorSecrets
 from rucket.backup.node_files import (
     FILES,
     IDENTITY,
+    SEALING_KEY,
     commit_small_files,
     list_small_files,
+    protect_key_files,
     read_backup_file,
     read_devices,
     read_node_files,
@@ -77,6 +80,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.recovery.report import Progress
     from rucket.store.checkpoints.files import CheckpointFile
+    from rucket.store.wrapped_keys import WrappedKeys
 
 CHECKPOINTS: Final = "checkpoints"
 BLOBS: Final = "blobs"
@@ -116,10 +120,12 @@ def referenced_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
                 yield BlobId(key)
 
 
-def outside_secrets(disk: Disk, checkpoint_path: str) -> list[str]:
+def outside_secrets(disk: Disk, checkpoint_path: str, manifest: BackupManifest) -> list[str]:
     """Returns a sentence for each secret that a restore needs besides the backup."""
     keys = count_outside_keys(read_checkpoint(disk, checkpoint_path))
-    return describe_outside_keys("the backup", keys)
+    return describe_outside_keys(
+        "the backup", keys, manifest.wrapped_keys, has_plain_key=SEALING_KEY in manifest.files
+    )
 
 
 def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId) -> int:
@@ -154,7 +160,12 @@ def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId
 
 
 def back_up(
-    data_dir: Path, target: Path, progress: Progress, *, skip_damaged: bool = False
+    data_dir: Path,
+    target: Path,
+    progress: Progress,
+    *,
+    skip_damaged: bool = False,
+    secrets: OperatorSecrets = NO_SECRETS,
 ) -> BackupReport:
     """Backs up a running or stopped node.
 
@@ -183,12 +194,19 @@ def back_up(
         created_ms = SystemClock().wall_ms()
         # Read the files before the rows. A key rotation that finishes during the backup unregisters
         # the old key, which the rows in this backup may still need.
-        files = read_node_files(disk, str(data_dir))
+        files, wrapped = protect_key_files(read_node_files(disk, str(data_dir)), secrets)
         registry = read_devices(disk, str(data_dir))
         devices = open_node_devices(source)
         with closing(SqliteIndexReader(source.index)) as index:
             backup_source = BackupSource(
-                node_id, created_ms, files, registry, index, devices.blobs, devices.is_forgotten
+                node_id,
+                created_ms,
+                files,
+                registry,
+                index,
+                devices.blobs,
+                devices.is_forgotten,
+                wrapped,
             )
             return write_backup(disk, directory, backup_source, progress, skip_damaged=skip_damaged)
 
@@ -205,6 +223,7 @@ class BackupSource:
         blobs: the source of the referenced blobs.
         is_forgotten: returns whether a missing blob was on a device that an operator has declared
             lost. Such blobs are skipped without an error.
+        wrapped_keys: the encrypted key files.
     """
 
     node_id: str
@@ -214,6 +233,7 @@ class BackupSource:
     index: IndexReader
     blobs: Blobs
     is_forgotten: Callable[[BlobId], bool] = lambda _: False
+    wrapped_keys: WrappedKeys | None = None
 
 
 def write_backup(
@@ -249,14 +269,15 @@ def write_backup(
         copier.size_bytes,
         write_small_files(disk, directory, source.files),
         copier.missing,
+        source.wrapped_keys,
     )
     retained = _confirm_files(disk, directory, manifest)
     write_manifest(disk, directory, manifest)
     _confirm_manifest(disk, directory, manifest)
     commit_small_files(disk, directory, source.files)
-    _remove_replaced(disk, directory, manifest, retained)
+    _remove_replaced(disk, directory, retained)
     forgotten_count = len(copier.missing) - len(copier.problems)
-    secrets = outside_secrets(disk, checkpoint.path)
+    secrets = outside_secrets(disk, checkpoint.path, manifest)
     return BackupReport(manifest, copier.copied_count, forgotten_count, copier.problems, secrets)
 
 
@@ -437,10 +458,8 @@ def _lost_file_error(directory: str, detail: str) -> BackupTargetError:
     )
 
 
-def _remove_replaced(
-    disk: Disk, directory: str, manifest: BackupManifest, retained: References
-) -> None:
-    """Removes the files of the backups that this manifest has replaced.
+def _remove_replaced(disk: Disk, directory: str, retained: References) -> None:
+    """Removes the files of the backups that the new manifest has replaced.
 
     The directory holds a single backup, so any checkpoint, blob, identity file or key file that is
     not part of this backup is obsolete.
@@ -455,7 +474,7 @@ def _remove_replaced(
         posixpath.join(directory, CHECKPOINTS), layout.CHECKPOINT_DIRECTORY
     )
     names = [posixpath.join(CHECKPOINTS, name) for name in checkpoints]
-    for name in (*list_small_files(disk, directory, manifest.files), *names):
+    for name in (*list_small_files(disk, directory), *names):
         remove(name, References({name}))
     blobs = backup_blob_store(disk, directory)
     after: BlobId | None = None

@@ -1,4 +1,4 @@
-"""Stores a node's small files in a backup: its identity, keys and device registry.
+"""Stores a node's small files in a backup: its identity, key registry and device registry.
 
 ::
 
@@ -10,13 +10,17 @@
 
 The manifest records the CRC of each file, and the old content keeps its name until the new manifest
 is in place. As a result, an interruption never damages a file listed in the current manifest.
+
+The files with sealing keys are encrypted and stored in the manifest itself.
 """
 
 from __future__ import annotations
 
+import json
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from rucket.backup.key_wrapping import unwrap, wrap
 from rucket.model import layout
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
@@ -27,14 +31,20 @@ from rucket.store.small_documents import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
 
+    from rucket.backup.key_wrapping import OperatorSecrets
     from rucket.ports.disk import Disk
+    from rucket.store.wrapped_keys import WrappedKeys
 
 FILES: Final = "files"
 IDENTITY: Final = "rucket.json"
 DEVICES: Final = "devices.json"
 KEYS: Final = "keys"
+SEALING_KEY: Final = "keys/sealing.key"
+
+_PUBLIC_FILES: Final = (IDENTITY, "keys/encryption.json")
+"""The files without secrets. Any other file reaches a backup only through `protect_key_files`."""
 
 
 def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
@@ -42,6 +52,27 @@ def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
     keys = list_directory_or_empty(disk, f"{data_dir}/{KEYS}", layout.KEYS)
     names = [IDENTITY, *(posixpath.join(KEYS, key) for key in keys)]
     return {name: read_small_file(disk, posixpath.join(data_dir, name)) for name in names}
+
+
+def protect_key_files(
+    files: Mapping[str, bytes], secrets: OperatorSecrets
+) -> tuple[Mapping[str, bytes], WrappedKeys | None]:
+    """Splits the result of `read_node_files` into the files to copy and the encrypted rest."""
+    public = {name: data for name, data in files.items() if name in _PUBLIC_FILES}
+    # A leftover key file can equal the configured key, which the operator keeps out of backups.
+    if secrets.sealing_key is not None or SEALING_KEY not in files:
+        return public, None
+    if secrets.allows_plain_key:
+        return files, None
+    private = {name: data.hex() for name, data in files.items() if name not in public}
+    return public, wrap(json.dumps(private).encode(), [files[SEALING_KEY]], secrets)
+
+
+def recover_key_files(wrapped: WrappedKeys | None, secrets: OperatorSecrets) -> dict[str, bytes]:
+    """Returns the files that `protect_key_files` has encrypted, or none without the secret."""
+    if wrapped is None or (content := unwrap(wrapped, secrets)) is None:
+        return {}
+    return {name: bytes.fromhex(data) for name, data in json.loads(content).items()}
 
 
 def read_devices(disk: Disk, directory: str) -> bytes | None:
@@ -103,14 +134,13 @@ def commit_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -
             replace_small_file(disk, path, data)
 
 
-def list_small_files(disk: Disk, directory: str, names: Iterable[str]) -> list[str]:
-    """Lists Rucket's files in the folders that contain `names`, as paths relative to the backup."""
-    folders = sorted({posixpath.dirname(posixpath.join(FILES, name)) for name in names})
+def list_small_files(disk: Disk, directory: str) -> list[str]:
+    """Lists the small files of all backups in a directory, as paths relative to the directory."""
     return [
         posixpath.join(folder, entry)
-        for folder in folders
-        for entry in disk.list_directory(
-            posixpath.join(directory, folder), layout.BACKUP_SMALL_FILES
+        for folder in (FILES, posixpath.join(FILES, KEYS))
+        for entry in list_directory_or_empty(
+            disk, posixpath.join(directory, folder), layout.BACKUP_SMALL_FILES
         )
     ]
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rucket.backup.cluster_backup import choose_backup, loaded_rows, open_target, restore_rows
+from rucket.backup.key_wrapping import OperatorSecrets, name_secrets
 from rucket.backup.read_back import PROBLEMS_MAX, ReadBack, read_back
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.model.errors import RucketError, StorageFullError
@@ -39,12 +40,14 @@ class Rehearsal:
 
     Attributes:
         age_s: the age of the backup when the rehearsal started.
+        interval_s: the interval of the schedule that the backup has recorded, or 0.
         problems: the failures before or besides the failures in `versions`.
         has_expired: whether the rehearsal failed, and the backup was deleted in the meantime.
     """
 
     backup: str = ""
     age_s: float = 0.0
+    interval_s: float = 0.0
     restore_s: float = 0.0
     read_back_s: float = 0.0
     bucket_count: int = 0
@@ -88,13 +91,24 @@ class Expectations:
         return found
 
 
-def default_age_s_max(settings: Settings, name: str) -> float | None:
-    """Returns the age limit of the newest backup. A backup that is chosen by name has no limit."""
-    return None if name else _INTERVALS_MAX * settings.backup.interval_s
+def default_age_s_max(settings: Settings, name: str, result: Rehearsal) -> float | None:
+    """Returns the age limit of the newest backup. A backup that is chosen by name has no limit.
+
+    The settings of a rehearsal often lack the schedule, so the backup's own record stands in.
+    """
+    interval_s = settings.backup.interval_s
+    if "interval_s" not in settings.backup.model_fields_set:
+        interval_s = result.interval_s or interval_s
+    return None if name else _INTERVALS_MAX * interval_s
 
 
 async def rehearse(
-    settings: Settings, context: ServiceContext, location: str, name: str, progress: Progress
+    settings: Settings,
+    secrets: OperatorSecrets,
+    context: ServiceContext,
+    location: str,
+    name: str,
+    progress: Progress,
 ) -> Rehearsal:
     """Rehearses the named backup, or the newest backup, in an empty store.
 
@@ -108,11 +122,12 @@ async def rehearse(
     except FileNotFoundError:  # The backup has expired since the listing.
         backup = await run(choose_backup, target, name)
     result = Rehearsal(backup.name, max(0, context.clock.wall_ms() - backup.created_ms) / 1000)
+    result.interval_s = backup.interval_s
     if backup.missing_blobs:
         count = len(backup.missing_blobs)
         result.problems.append(f"the backup skipped {count} damaged blobs when it was created")
     try:
-        await _restore_and_read(settings, context, target, backup, progress, result)
+        await _restore_and_read(settings, secrets, context, target, backup, progress, result)
     except StorageFullError as error:
         result.problems.append(f"{error}. Choose a scratch directory with more free space")
     except RucketError as error:
@@ -125,6 +140,7 @@ async def rehearse(
 
 async def _restore_and_read(
     settings: Settings,
+    secrets: OperatorSecrets,
     context: ServiceContext,
     target: BackupTarget,
     backup: ClusterBackup,
@@ -134,15 +150,19 @@ async def _restore_and_read(
     started_s = context.clock.monotonic_s()
     async with loaded_rows(settings, context, target, backup, progress) as rows:
         await context.tasks.run_blocking(_check_space, str(settings.storage.data_dir), rows)
-        report = await restore_rows(context, target, backup, rows, progress, skip_sealed_keys=True)
+        report = await restore_rows(
+            context, target, backup, rows, progress, secrets=secrets, skip_sealed_keys=True
+        )
         restored_s = context.clock.monotonic_s()
         result.restore_s = restored_s - started_s
         result.bucket_count, result.user_count = report.bucket_count, report.user_count
         result.access_key_count = report.access_key_count
         if report.skipped_key_count:
+            names = name_secrets(backup.wrapped_keys)
+            reason = f"the settings lack {names} of the backed-up deployment"
             result.problems.append(
-                f"cannot decrypt {report.skipped_key_count} access keys: auth.sealing_key is "
-                "missing, or is not the key of the backed-up deployment"
+                f"cannot decrypt {report.skipped_key_count} access keys: "
+                f"{reason if names else 'the backup does not contain the sealing key'}"
             )
         result.problems += report.problems[:PROBLEMS_MAX]
         result.versions = await read_back(context, rows, progress)

@@ -10,8 +10,15 @@ from __future__ import annotations
 import os
 import posixpath
 from contextlib import closing
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from rucket.backup.key_wrapping import NO_SECRETS, OperatorSecrets
+from rucket.backup.lost_sealing_key import (
+    can_open,
+    drop_sealed_secrets,
+    is_sealed_key,
+    missing_setting_error,
+)
 from rucket.backup.node_backup import (
     CHECKPOINTS,
     backup_blob_store,
@@ -19,10 +26,17 @@ from rucket.backup.node_backup import (
     outside_secrets,
     referenced_blobs,
 )
-from rucket.backup.node_files import DEVICES, IDENTITY, read_backup_file, read_devices
+from rucket.backup.node_files import (
+    DEVICES,
+    IDENTITY,
+    SEALING_KEY,
+    read_backup_file,
+    read_devices,
+    recover_key_files,
+)
 from rucket.backup.restored_devices import RestoredDevices
 from rucket.datadir.access import check_mounts, prepare_data_directory
-from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
+from rucket.datadir.data_directory import LOCK_NAME, SEALING_KEY_SIZE_BYTES, DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
@@ -37,7 +51,12 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
 from rucket.store.blobs.device_records import DEVICE_REGISTRY
-from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint, write_checkpoint
+from rucket.store.checkpoints.files import (
+    describe_checkpoint,
+    read_checkpoint,
+    verify_checkpoint,
+    write_checkpoint,
+)
 from rucket.store.empty_directories import list_content
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint
@@ -52,6 +71,20 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.recovery.report import Progress
     from rucket.store.blobs.file_blobs import FileBlobs
+
+
+class Restored(NamedTuple):
+    """The result of a restore.
+
+    Attributes:
+        skipped_key_count: the number of access keys that were left out, because the sealing key
+            is unavailable.
+        is_region: whether the server must catch up with other regions before it serves clients.
+    """
+
+    manifest: BackupManifest
+    skipped_key_count: int
+    is_region: bool
 
 
 def is_backup(directory: Path) -> bool:
@@ -70,18 +103,28 @@ def _manifest_of(disk: Disk, source: Path) -> BackupManifest:
 
 
 def restore(
-    source: Path, data_dir: Path, progress: Progress, devices: Sequence[str] = ()
-) -> BackupManifest:
+    source: Path,
+    data_dir: Path,
+    progress: Progress,
+    devices: Sequence[str] = (),
+    *,
+    secrets: OperatorSecrets = NO_SECRETS,
+    skip_sealed_keys: bool = False,
+) -> Restored:
     """Creates a data directory from a backup.
 
     Args:
         devices: the configured devices. If the backed-up node had a device at the same path, that
             device's number and blobs are restored there, and the directory must be empty. All other
             blobs are restored to the data directory.
+        secrets: decrypt the sealing key. If they do not, the access keys are left out, and the
+            directory gets a new sealing key.
+        skip_sealed_keys: leaves out the access keys instead of refusing a backup whose
+            ``auth.sealing_key`` is unavailable.
 
     Raises:
         ConfigurationError: the source is not a backup, or the data directory or a device is not
-            empty. Nothing was changed.
+            empty, or ``auth.sealing_key`` is missing. Nothing was changed.
         DataDirectoryError: a destination is on a disk that is not mounted. Nothing was changed.
         CorruptionError: the backup is corrupt. ``rucket.json`` has not been written, so a server
             cannot start on the partially restored directory.
@@ -103,16 +146,36 @@ def restore(
         disk, directory, manifest.node_id, read_devices(disk, str(source)), devices
     )
     targets.check()
+    files = recover_key_files(manifest.wrapped_keys, secrets)
+    lost_count = None
+    if SEALING_KEY not in {*files, *manifest.files}:
+        lost_count = _count_lost_keys(disk, _checkpoint_path(source, manifest), secrets.sealing_key)
+        files[SEALING_KEY] = SystemRandom().token_bytes(SEALING_KEY_SIZE_BYTES)
+    if lost_count and manifest.wrapped_keys is None and not skip_sealed_keys:
+        raise missing_setting_error(lost_count)
     lock_descriptor = prepare_data_directory(data_dir)
     try:
-        _restore(disk, source, manifest, (directory, targets), progress)
-        for name in (*(name for name in manifest.files if name != IDENTITY), IDENTITY):
+        is_region = _restore(
+            disk, source, manifest, (directory, targets), progress, has_key=lost_count is None
+        )
+        files |= {name: _small_file(disk, source, manifest, name) for name in manifest.files}
+        for name in (*(name for name in files if name != IDENTITY), IDENTITY):
             path = posixpath.join(str(data_dir), name)
             disk.make_directory(posixpath.dirname(path))
-            replace_small_file(disk, path, _small_file(disk, source, manifest, name))
+            replace_small_file(disk, path, files[name])
     finally:
         os.close(lock_descriptor)
-    return manifest
+    return Restored(manifest, lost_count or 0, is_region)
+
+
+def _count_lost_keys(disk: Disk, checkpoint_path: str, configured: bytes | None) -> int | None:
+    """Returns the number of access keys in a backup, or None if `configured` is their key."""
+    rows = [
+        row for rows in read_checkpoint(disk, checkpoint_path) for row in rows if is_sealed_key(row)
+    ]
+    if configured is not None and any(can_open(row, configured) for row in rows):
+        return None
+    return len(rows)
 
 
 def _small_file(disk: Disk, source: Path, manifest: BackupManifest, name: str) -> bytes:
@@ -125,7 +188,10 @@ def _restore(
     manifest: BackupManifest,
     target: tuple[DataDirectory, RestoredDevices],
     progress: Progress,
-) -> None:
+    *,
+    has_key: bool,
+) -> bool:
+    """Restores the rows and the blobs. Returns whether they belong to a region."""
     directory, devices = target
     checkpoint = describe_checkpoint(disk, _checkpoint_path(source, manifest))
     if checkpoint.position != manifest.position:
@@ -149,14 +215,18 @@ def _restore(
         with index.transaction() as transaction:
             delete_stream(EVENTS, transaction)  # the log records for pending events are gone
             skip_pending_notifications(transaction)
+            if not has_key:
+                drop_sealed_secrets(transaction)
             now_ms = SystemClock().wall_ms()
-            if stored_region_name(transaction) or may_rejoin(transaction, now_ms):
+            is_region = bool(stored_region_name(transaction)) or may_rejoin(transaction, now_ms)
+            if is_region:
                 CLOSURE.store(transaction, Closure(Reason.RESTORED.value, now_ms))
         index.sync()
         with index.snapshot() as snapshot:
             write_checkpoint(disk, directory.checkpoints, snapshot)
             position, _ = applied_position(snapshot)
     create_empty_log(disk, directory.log, position + 1, 1, SystemRandom())
+    return is_region
 
 
 def _checkpoint_path(source: Path, manifest: BackupManifest) -> str:
@@ -205,7 +275,7 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     try:
         verify_checkpoint(disk, path)
         blob_ids = list(referenced_blobs(disk, path))
-        report.notes += outside_secrets(disk, path)
+        report.notes += outside_secrets(disk, path, manifest)
     except FileNotFoundError:
         report.add(Area.CHECKPOINTS, manifest.checkpoint, "the file is missing")
         return report

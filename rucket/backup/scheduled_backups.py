@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from rucket.backup.cluster_backup import back_up_cluster
+from rucket.backup.key_wrapping import name_secrets
 from rucket.config.backup import S3_SCHEME
 from rucket.jobs.backups import Backups
 from rucket.model.errors import BackupTargetError
@@ -72,6 +73,7 @@ class ConfiguredBackups(Backups):
                 self._open_target(),
                 backup_settings.keep,
                 skip_damaged=backup_settings.skip_damaged,
+                is_scheduled_target=True,
                 host=self._host,
             )
         backup = result.backup
@@ -93,6 +95,17 @@ class ConfiguredBackups(Backups):
                 "Object Lock may not protect all files of backup %s: %s",
                 backup.name,
                 result.protection.problem,
+            )
+        if backup.wrapped_keys is not None and not name_secrets(backup.wrapped_keys):
+            _logger.warning(
+                "backup %s cannot restore access keys, because no secret protects its sealing "
+                "key. Set a master key, or a root secret key that nobody can guess",
+                backup.name,
+            )
+        if result.plain_key_problem:
+            _logger.error(
+                "older backups may still contain the unencrypted sealing key: %s",
+                result.plain_key_problem,
             )
         if result.expiry_problem:
             _logger.warning("cannot delete older backups: %s", result.expiry_problem)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from rucket.backup.cluster_keys import key_ids_of, recover_keys
 from rucket.model.errors import CorruptionError
 from rucket.model.rotating_key import accepted_keys, rotating_key, sealing_key_id
 from rucket.service.identity.key_wrapping import count_sealed_keys
@@ -14,6 +15,7 @@ from rucket.store.backups.manifest import read_backup
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from rucket.backup.key_wrapping import OperatorSecrets
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.index import Snapshot
     from rucket.ports.random import Random
@@ -32,24 +34,24 @@ def store_id_in(
     for name in reversed(names):
         with suppress(CorruptionError, FileNotFoundError):
             newest = read_backup(target, name)
-            if own_ids & {newest.store, *map(sealing_key_id, _contained_keys(newest))}:
+            if own_ids & {newest.store, *key_ids_of(newest)}:
                 return newest.store
             break
     return sealing_key_id(sealing_key)
 
 
 def sealing_key_for(
-    snapshot: Snapshot, backup: ClusterBackup, configured: bytes, random: Random
+    snapshot: Snapshot,
+    backup: ClusterBackup,
+    secrets: OperatorSecrets,
+    configured: bytes,
+    random: Random,
 ) -> bytes | None:
     """Returns the key that decrypts the secrets in a backup's rows, or None if it is missing."""
-    if contained := _contained_keys(backup):
+    if contained := recover_keys(backup, secrets):
         return rotating_key(contained)
     is_usable = sealing_key_id(configured) == backup.store or (
         count_sealed_keys(snapshot)
         and not find_stale_secrets(snapshot, configured, random).unreadable
     )
     return configured if is_usable else None
-
-
-def _contained_keys(backup: ClusterBackup) -> list[bytes]:
-    return [bytes.fromhex(key) for key in (backup.sealing_key, *backup.other_sealing_keys) if key]

@@ -65,6 +65,9 @@ class BackupSettings(Section):
         timeout_s: timeout for connecting to the remote store and for each response.
         extend_retention: if the remote bucket has a default Object Lock retention, lock the files
             that a backup reuses for as long as its new files. This takes one request per file.
+        plain_sealing_key: store the sealing key in backups without encryption. A restore then needs
+            no secret for the access keys, but anyone who reads a backup can sign requests as your
+            users.
     """
 
     target: Annotated[str, AfterValidator(check_backup_location)] = ""
@@ -81,6 +84,7 @@ class BackupSettings(Section):
     fallback_urls: tuple[Annotated[str, AfterValidator(check_url)], ...] = ()
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
     extend_retention: bool = True
+    plain_sealing_key: bool = False
 
     @model_validator(mode="after")
     def _check_store(self) -> Self:

@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass, field, fields
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.store.small_documents import DocumentFormat
+from rucket.store.wrapped_keys import WrappedKeys, parse_wrapped_keys
 
 if TYPE_CHECKING:
     from rucket.ports.disk import Disk
@@ -31,6 +32,8 @@ class BackupManifest:
         blob_count, blob_bytes: Number and total size of the referenced blobs in the backup.
         files: CRC of each small file, keyed by path relative to the data directory.
         missing_blobs: IDs of the blobs that were unreadable when the backup was created.
+        wrapped_keys: The encrypted files with sealing keys. None if those files are in `files`, or
+            if the key is set in the configuration.
     """
 
     node_id: str
@@ -41,14 +44,22 @@ class BackupManifest:
     blob_bytes: int
     files: dict[str, int] = field(default_factory=dict)
     missing_blobs: list[str] = field(default_factory=list)
+    wrapped_keys: WrappedKeys | None = None
+
+
+def _manifest_fields(manifest: BackupManifest) -> dict[str, Any]:
+    return {name: value for name, value in asdict(manifest).items() if value is not None}
 
 
 def _parse_manifest(content: dict[str, Any]) -> BackupManifest:
     known = {each.name for each in fields(BackupManifest)}
+    content = {**content, "wrapped_keys": parse_wrapped_keys(dict(content).get("wrapped_keys"))}
     return BackupManifest(**{name: value for name, value in content.items() if name in known})
 
 
-BACKUP_MANIFEST: Final = DocumentFormat(BACKUP_FORMAT_VERSION, "backup", asdict, _parse_manifest)
+BACKUP_MANIFEST: Final = DocumentFormat(
+    BACKUP_FORMAT_VERSION, "backup", _manifest_fields, _parse_manifest
+)
 
 
 def read_manifest(disk: Disk, directory: str) -> BackupManifest:

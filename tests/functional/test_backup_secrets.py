@@ -3,6 +3,7 @@
 import json
 import os
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -11,15 +12,15 @@ from tests.support.clients import boto_client, client_of, code_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.machine import machine_on
 from tests.support.polling import wait_until
-from tests.support.server import Credentials, RucketProcess
+from tests.support.server import ROOT, Credentials, RucketProcess
 
 _BODIES = {"small": b"small", "large": os.urandom(1_500_000)}
 _SEALED = {"auth": {"sealing_key": "ab" * 32}}
 _REMINDER = "does not contain the sealing key"
 
 
-def _rucket(server, *words, code=0):
-    ran = run_rucket(*map(str, words), "-c", str(server.config_path))
+def _rucket(server, *words, code=0, environment=None):
+    ran = run_rucket(*map(str, words), "-c", str(server.config_path), environment=environment)
     assert ran.returncode == code, ran.stdout + ran.stderr
     return ran.stdout + ran.stderr
 
@@ -89,6 +90,42 @@ def test_one_nodes_fragments_never_replace_a_complete_backup(converted, tmp_path
     assert run_rucket("restore", str(nightly), "-d", str(server.data_dir)).returncode == 0
     with server:
         assert _has_objects(server)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--keep", "2")], ids=["data directory", "cluster"])
+def test_a_backup_gives_its_access_keys_only_to_the_holder_of_the_root_secret(tmp_path, options):
+    backup = tmp_path / "backup"
+    with RucketProcess(tmp_path / "old") as old:
+        _write_objects(old)
+        keys = [_create_key(old, "user", "create", "carol")]
+        keys.append(_create_key(old, "service-key", "create", "--user", "carol"))
+        boto_client(old, "sts").get_session_token()
+        plain = {"RUCKET__BACKUP__PLAIN_SEALING_KEY": "true"}  # This writes the format of 0.7.0.
+        _rucket(old, "backup", backup, *options, environment=plain)
+        assert "needs the root secret key" in _rucket(old, "backup", backup, *options)
+    sealing_key = (old.data_dir / "keys/sealing.key").read_bytes()
+    for file in filter(Path.is_file, backup.rglob("*")):
+        for secret in (sealing_key, sealing_key.hex().encode(), ROOT.secret_key.encode()):
+            assert secret not in file.read_bytes(), file
+
+    for name, environment in (("same", {}), ("other", {"RUCKET__AUTH__SECRET_KEY": "x" * 20})):
+        with ExitStack() as stack:
+            server = RucketProcess(tmp_path / name)
+            server.write_config()
+            if options:
+                stack.enter_context(server)
+            output = _rucket(server, "restore", backup, environment=environment)
+            if not options:
+                stack.enter_context(server)
+
+            assert _has_objects(server)
+            assert ("LEFT OUT  2 access keys" in output) == bool(environment)
+            codes = {code_of(boto_client(server, "s3", key).list_buckets) for key in keys}
+            assert codes == {"InvalidAccessKeyId" if environment else "ok"}
+            assert _signs_in(server, _create_key(server, "access-key", "create", "carol"))
+            assert boto_client(server, "sts").get_session_token()["Credentials"]
+        assert "nothing is damaged" in _rucket(server, "verify")
 
 
 def test_a_backup_without_access_keys_needs_no_sealing_key(tmp_path):

@@ -213,6 +213,17 @@ def test_an_outdated_backup_fails_unless_its_age_or_its_name_is_given(tmp_path, 
 
 
 @pytest.mark.slow
+def test_a_backup_is_outdated_after_two_intervals_of_its_schedule(tmp_path, target, saved):
+    files, backup = _newest(target)
+    aged = replace(backup, created_ms=backup.created_ms - 3 * 3_600_000, interval_s=3600.0)
+    write_backup_manifest(files, aged)
+
+    assert "older than 2 h" in _problems(rehearse(tmp_path, saved, code=1))
+    saved["backup"]["interval_s"] = 1800
+    assert "older than 1 h" in _problems(rehearse(tmp_path, saved, code=1))
+
+
+@pytest.mark.slow
 def test_a_key_file_counts_only_if_a_copy_is_supplied(tmp_path, saved):
     original, copy = tmp_path / "nodes.key", tmp_path / "saved.key"
     for file in (original, copy):

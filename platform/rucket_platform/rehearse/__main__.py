@@ -165,7 +165,10 @@ def _parser() -> argparse.ArgumentParser:
         "--max-age",
         type=_age_s,
         metavar="AGE",
-        help="fail if the backup is older, such as 26h (default: 48h, or no limit with --backup)",
+        help=(
+            "fail if the backup is older, such as 26h (default: twice the backup interval, or no "
+            "limit with --backup)"
+        ),
     )
     add("--allow-empty", action="store_true", help="accept a backup that has no objects")
     add(

@@ -44,7 +44,6 @@ if TYPE_CHECKING:
 
 _NODE_TYPES = (NodeKind.token, HostNodeKind.token, HelmReleaseKind.token)
 _SECTIONS = (BACKUP, ENCRYPTION, f"{ENCRYPTION}.vault")
-_SCHEDULE = ("interval_s", "keep")
 
 
 def collect_secrets(
@@ -92,7 +91,7 @@ def restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
 
 def _from_outside(backup: Mapping[str, Any], deployment: DeploymentOutputs) -> dict[str, Any]:
     """Replace an address that only the nodes may reach with the address for clients."""
-    settings = {key: value for key, value in backup.items() if key not in _SCHEDULE}
+    settings = {key: value for key, value in backup.items() if key != "keep"}
     if (region := _destination(backup, deployment)) is not None:
         settings.pop("ca_file", None)
         settings["url"], *settings["fallback_urls"] = region.endpoints

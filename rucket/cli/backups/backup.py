@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from rucket.backup.key_wrapping import operator_secrets
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
 from rucket.cli.backups.cluster_backups import (
@@ -35,8 +36,11 @@ only new data is copied, and the oldest backups beyond --keep are deleted.
 A backup of a standalone server to a directory is a point-in-time copy of its data directory. A new
 backup to the same directory replaces the previous backup once it is complete.
 
-An interrupted backup does not affect earlier backups. Backups contain secrets, so protect them.
-Configure access to another S3 store in the [backup] section.
+An interrupted backup does not affect earlier backups. Configure access to another S3 store in the
+[backup] section.
+
+Anyone who reads a backup can read its unencrypted objects. To restore its access keys, you need the
+root secret key or the master key, so run this command with the server's settings.
 """
 
 _EPILOG: Final = """Examples:
@@ -106,7 +110,11 @@ def backup(
         return
     with ProgressBars() as bars:
         report = back_up(
-            settings.storage.data_dir, Path(location), bars.show, skip_damaged=skip_damaged
+            settings.storage.data_dir,
+            Path(location),
+            bars.show,
+            skip_damaged=skip_damaged,
+            secrets=operator_secrets(settings),
         )
     manifest = report.manifest
     typer.echo(
@@ -139,6 +147,10 @@ def _print_result(location: str, result: BackupResult) -> None:
         typer.echo(f"older backup {name} cannot be restored, because index rows are missing")
     if result.expiry_problem:
         typer.echo(f"cannot delete older backups: {result.expiry_problem}")
+    if problem := result.plain_key_problem:
+        typer.echo(
+            f"older backups may still contain the unencrypted sealing key: {one_line(problem)}"
+        )
     for blob_id, reason in result.problems.items():
         typer.echo(f"LEFT OUT  blob {blob_id}: {reason}")
     if problem := result.protection.problem:

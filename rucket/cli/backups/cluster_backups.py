@@ -16,9 +16,10 @@ from rucket.backup.cluster_backup import (
     restore_cluster,
     verify_cluster_backup,
 )
+from rucket.backup.key_wrapping import operator_secrets
 from rucket.cli.output.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
-from rucket.config.minio import settings_of_urls
+from rucket.config.minio import client_variables, settings_of_urls
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.running_node import stranded_devices_beside
 from rucket.daemon.scratch_store import scratch_store
@@ -28,6 +29,7 @@ from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.creation import THREAD_COUNT
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED
+from rucket.validation.weak_secrets import is_weak_secret
 
 if TYPE_CHECKING:
     from rucket.backup.cluster_backup import BackupResult
@@ -57,7 +59,18 @@ def load_server_settings(config: Path | None, data_dir: Path | None) -> Settings
     """
     if config is None and data_dir is None and (found := settings_of_urls(os.environ)):
         return found
-    return load_settings(config, {"storage": {"data_dir": data_dir}})
+    return load_backup_settings(config, data_dir)
+
+
+def load_backup_settings(config: Path | None, data_dir: Path | None) -> Settings:
+    """Loads the settings with the root secret of ``rucket server``, which protects backups."""
+    secret = client_variables(os.environ).get("RUCKET_SECRET_KEY", "")
+    minio = (
+        []
+        if is_weak_secret(secret)
+        else [("MINIO_ROOT_PASSWORD", {"auth": {"secret_key": secret}})]
+    )
+    return load_settings(config, {"storage": {"data_dir": data_dir}}, defaults=minio)
 
 
 def _absolute(location: str) -> str:
@@ -87,6 +100,7 @@ def create_backup(
                     store_settings.backup.keep if keep is None else keep,
                     skip_damaged=skip_damaged or store_settings.backup.skip_damaged,
                     trusts_target=trusts_target,
+                    is_scheduled_target=location == store_settings.backup.target,
                     host=host_of(store_settings),
                 )
 
@@ -125,7 +139,12 @@ def rehearse(settings: Settings, location: str, name: str, parent: Path) -> Rehe
         async with scratch_store(settings, parent) as (scratch, context):
             with ProgressBars() as bars:
                 return await rehearsal.rehearse(
-                    scratch, context, _absolute(location), name, bars.show
+                    scratch,
+                    operator_secrets(settings),
+                    context,
+                    _absolute(location),
+                    name,
+                    bars.show,
                 )
 
     # A rehearsal takes no lock, so a scheduled backup can expire the backup that is being read.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -10,14 +11,19 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 import typer
 
+from rucket.backup.key_wrapping import describe_lost_keys, operator_secrets
 from rucket.backup.rehearsal import Expectations, default_age_s_max
 from rucket.backup.restore import restore as restore_backup
-from rucket.cli.backups.cluster_backups import has_cluster_backups, load_server_settings, rehearse
+from rucket.cli.backups.cluster_backups import (
+    has_cluster_backups,
+    load_backup_settings,
+    load_server_settings,
+    rehearse,
+)
 from rucket.cli.backups.cluster_backups import restore as restore_cluster_backup
 from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import SettingsFileOption
-from rucket.config.sources import load_settings
 from rucket.daemon.machine.running_node import run_on_any_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
@@ -25,6 +31,7 @@ from rucket.observe.log import configure_logging
 if TYPE_CHECKING:
     from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.store.backups.manifest import ClusterBackup
+    from rucket.store.wrapped_keys import WrappedKeys
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
@@ -39,11 +46,19 @@ device at its original path, that device's blobs are restored to it, and the dev
 All other blobs are restored to the data directory. If -d differs from the configured data
 directory, the configured devices are not used, because they belong to another server. A server does
 not start on a partially restored directory.
+
+To restore the access keys, the settings need the root secret key or the master key of the backed-up
+store, for example in RUCKET__AUTH__SECRET_KEY. Otherwise, everything else is restored.
 """
 
 _EPILOG: Final = """Exit codes: 0 on success, 1 if a read or write failed or versions were skipped,
 2 for an invalid directory or command line, or a cluster that is not empty.
 """
+
+_CLOSED: Final = (
+    "The backup belongs to a replicated region, so the store serves no clients yet. Add the [geo] "
+    "settings. If the other regions are lost, run `rucket geo serve`"
+)
 
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
@@ -89,7 +104,7 @@ def restore(
         bool,
         typer.Option(
             "--skip-sealed-keys",
-            help="If the sealing key of a cluster backup is lost, leave out its access keys.",
+            help="If the backup needs an auth.sealing_key that is lost, leave out its access keys.",
         ),
     ] = False,
     max_age: Annotated[
@@ -113,11 +128,13 @@ def restore(
             raise ConfigurationError(
                 "--rehearse-in cannot be combined with --data-dir or --skip-sealed-keys"
             )
-        settings = load_settings(config, {})
+        settings = load_backup_settings(config, None)
         settings.outbound.activate()
         configure_logging("error", pretty=True, process="restore")
-        age_s_max = _parse_age_s(max_age) if max_age else default_age_s_max(settings, backup)
+        age_s_max = _parse_age_s(max_age) if max_age else None
         result = rehearse(settings, source, backup, rehearse_in)
+        if age_s_max is None:
+            age_s_max = default_age_s_max(settings, backup, result)
         result.problems += Expectations(age_s_max, allow_empty).problems(result)
         typer.echo(msgspec.json.format(msgspec.json.encode(result)).decode())
         raise typer.Exit(int(result.has_failed))
@@ -132,21 +149,26 @@ def restore(
         )
         _print_restored(*run_on_any_node(settings, run))
         return
-    settings = load_settings(config, {"storage": {"data_dir": data_dir}})
+    settings = load_backup_settings(config, data_dir)
     settings.outbound.activate()
-    configured = load_settings(config, {}).storage
+    configured = load_backup_settings(config, None)
     is_other_directory = (
-        "data_dir" in configured.model_fields_set
-        and configured.data_dir != settings.storage.data_dir
+        "data_dir" in configured.storage.model_fields_set
+        and configured.storage.data_dir != settings.storage.data_dir
     )
     devices = () if is_other_directory else settings.storage.devices
     configure_logging("warning", pretty=True, process="restore")
+    # The configured data directory may hold the generated root key of the backed-up server.
+    secrets, others = operator_secrets(settings), operator_secrets(configured)
+    secrets = replace(secrets, root_secrets=(*secrets.root_secrets, *others.root_secrets))
     with ProgressBars() as bars:
-        manifest = restore_backup(
+        manifest, skipped_key_count, is_region = restore_backup(
             Path(source),
             settings.storage.data_dir,
             bars.show,
             [str(device.path) for device in devices],
+            secrets=secrets,
+            skip_sealed_keys=skip_sealed_keys,
         )
     typer.echo(
         f"restored {settings.storage.data_dir} up to log record {manifest.position}, including "
@@ -154,6 +176,14 @@ def restore(
     )
     if manifest.missing_blobs:
         typer.echo(f"{len(manifest.missing_blobs)} blobs are not in the backup")
+    _print_skipped_keys(skipped_key_count, manifest.wrapped_keys)
+    if is_region and not settings.geo.regions:
+        typer.echo(_CLOSED)
+
+
+def _print_skipped_keys(count: int, wrapped: WrappedKeys | None) -> None:
+    if count:
+        typer.echo(f"LEFT OUT  {count} access keys: {describe_lost_keys(wrapped)}")
 
 
 def _parse_age_s(text: str) -> float:
@@ -168,16 +198,9 @@ def _print_restored(backup: ClusterBackup, report: RestoreReport) -> None:
         f"backup {backup.name} is restored: {report.bucket_count} buckets, {report.user_count} "
         f"users, {report.access_key_count} access keys, {report.version_count} versions"
     )
-    if report.skipped_key_count:
-        typer.echo(
-            f"LEFT OUT  {report.skipped_key_count} access keys, because the sealing key is "
-            "unavailable. Create new keys for the users"
-        )
+    _print_skipped_keys(report.skipped_key_count, backup.wrapped_keys)
     if report.is_closed:
-        typer.echo(
-            "The backup belongs to a replicated region, so the store serves no clients yet. Add "
-            "the [geo] settings. If the other regions are lost, run `rucket geo serve`"
-        )
+        typer.echo(_CLOSED)
     for problem in report.problems:
         typer.echo(f"LEFT OUT  {one_line(problem)}")
     if report.left_out_count:

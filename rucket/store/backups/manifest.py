@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import CorruptionError
 from rucket.store.small_documents import DocumentFormat
+from rucket.store.wrapped_keys import WrappedKeys, parse_wrapped_keys
 
 if TYPE_CHECKING:
     from rucket.ports.backup_target import BackupTarget
@@ -54,12 +55,14 @@ class ClusterBackup:
         store: ID of the store that was backed up (`store_id`).
         position: Sequence number of the newest command that the backup includes.
         chunks: All rows, ordered by table and key.
-        sealing_key: Hexadecimal key that encrypts the secret access keys. Empty if the key is set
-            in the configuration.
+        sealing_key: Hexadecimal key that encrypts the secret access keys. Empty if the key is
+            wrapped, or is set in the configuration.
         missing_blobs: IDs of the blobs that could not be read.
         blob_count, blob_bytes: Number and size of the blobs that this backup copied. Blobs that the
             target already had are not counted.
         other_sealing_keys: Further keys, if the cluster secret was being changed.
+        wrapped_keys: All sealing keys, concatenated and encrypted.
+        interval_s: The interval of the target's backup schedule, or 0 if there is none.
     """
 
     name: str
@@ -72,6 +75,8 @@ class ClusterBackup:
     blob_count: int = 0
     blob_bytes: int = 0
     other_sealing_keys: tuple[str, ...] = field(default=(), repr=False)
+    wrapped_keys: WrappedKeys | None = None
+    interval_s: float = 0.0
 
     def chunks_of(self, table: Table) -> tuple[RowChunk, ...]:
         """Returns the chunks that belong to `table`."""
@@ -94,8 +99,9 @@ def backup_time_ms(name: str) -> int:
 
 def _manifest_fields(backup: ClusterBackup) -> dict[str, Any]:
     fields = asdict(backup)
-    if not backup.other_sealing_keys:
-        del fields["other_sealing_keys"]
+    for name in ("other_sealing_keys", "wrapped_keys", "interval_s"):
+        if not fields[name]:
+            del fields[name]
     return fields
 
 
@@ -107,6 +113,7 @@ def _parse_manifest(content: dict[str, Any]) -> ClusterBackup:
     )
     known["missing_blobs"] = tuple(known.get("missing_blobs", ()))
     known["other_sealing_keys"] = tuple(known.get("other_sealing_keys", ()))
+    known["wrapped_keys"] = parse_wrapped_keys(content.get("wrapped_keys"))
     return ClusterBackup(**known)
 
 

@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import json
 import shutil
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.backup.node_backup import back_up
+from rucket.backup import node_backup
+from rucket.backup import restore as restoring
+from rucket.backup.key_wrapping import NO_SECRETS, OperatorSecrets
 from rucket.backup.node_files import write_small_files
-from rucket.backup.restore import is_backup, restore, verify_backup
+from rucket.backup.restore import is_backup, verify_backup
 from rucket.config.storage import DeviceSettings, StorageSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import GcLock
@@ -27,6 +31,7 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.records import Content, ObjectMetadata, StreamPosition
+from rucket.ports.index import Table
 from rucket.recovery.verify import no_progress, verify_data_directory
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import DeleteObject, NoteStream, PutObject
@@ -39,6 +44,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rucket.model.records import Record
+
+_SECRETS = OperatorSecrets(("a root secret",), (b"m" * 32,))
+back_up = partial(node_backup.back_up, secrets=_SECRETS)
+restore = partial(restoring.restore, secrets=_SECRETS)
 
 
 @pytest.fixture(scope="module")
@@ -106,6 +115,77 @@ def test_a_restored_backup_is_what_was_there(image: Image, data_dir: Path, targe
         assert (restored / name).read_bytes() == image.files[name]
     assert _started(restored, _put(1)).keys() >= image.rows.keys()
     assert verify_data_directory(restored, None).figures["index"]["position"] == 72
+
+
+def _contains(directory: Path, key: bytes) -> bool:
+    contents = [path.read_bytes() for path in directory.rglob("*") if path.is_file()]
+    return any(key in content or key.hex().encode() in content for content in contents)
+
+
+@pytest.mark.parametrize("secrets", [_SECRETS, NO_SECRETS, OperatorSecrets(sealing_key=b"s" * 32)])
+def test_a_backup_leaves_no_plain_sealing_key_in_its_directory(
+    image: Image, data_dir: Path, target: Path, secrets: OperatorSecrets
+) -> None:
+    key, other_key = image.files["keys/sealing.key"], b"o" * 32
+    (data_dir / "keys/rotation.json").write_text(other_key.hex())
+    back_up(data_dir, target, no_progress, secrets=replace(_SECRETS, allows_plain_key=True))
+    assert _contains(target, key)
+    assert "unencrypted sealing key" in verify_backup(target, no_progress).notes[0]
+
+    back_up(data_dir, target, no_progress, secrets=secrets)
+
+    assert not _contains(target, key)
+    assert not _contains(target, other_key)
+
+
+@pytest.mark.parametrize(
+    "secrets",
+    [
+        OperatorSecrets(root_secrets=("another secret", *_SECRETS.root_secrets)),
+        OperatorSecrets(master_keys=(b"n" * 32, *_SECRETS.master_keys)),
+    ],
+)
+def test_either_secret_restores_the_sealing_key(
+    image: Image, data_dir: Path, target: Path, secrets: OperatorSecrets
+) -> None:
+    back_up(data_dir, target, no_progress)
+
+    result = restore(target, target.parent / "restored", no_progress, secrets=secrets)
+
+    assert not result.skipped_key_count
+    key_file = target.parent / "restored/keys/sealing.key"
+    assert key_file.read_bytes() == image.files["keys/sealing.key"]
+
+
+def test_a_restore_without_the_secret_loses_only_the_access_keys(
+    image: Image, data_dir: Path, target: Path
+) -> None:
+    back_up(data_dir, target, no_progress)
+    restored = target.parent / "restored"
+
+    result = restore(target, restored, no_progress, secrets=OperatorSecrets(("wrong secret",)))
+
+    rows = _rows(restored)
+    lost = [table for table, _ in image.rows.keys() - rows.keys()]
+    assert result.skipped_key_count == lost.count(Table.ACCESS_KEYS) > 0
+    assert set(lost) == {Table.ACCESS_KEYS, Table.USER_ATTRIBUTES}
+    assert rows.items() <= image.rows.items()
+    assert verify_data_directory(restored, None).problems == []
+
+
+def test_a_configured_sealing_key_is_needed_or_waived(
+    image: Image, data_dir: Path, target: Path
+) -> None:
+    secrets = replace(_SECRETS, sealing_key=image.files["keys/sealing.key"])
+    back_up(data_dir, target, no_progress, secrets=secrets)
+
+    with pytest.raises(ConfigurationError, match="pass --skip-sealed-keys"):
+        restore(target, target.parent / "waived", no_progress)
+    waived = restore(target, target.parent / "waived", no_progress, skip_sealed_keys=True)
+    restore(target, target.parent / "complete", no_progress, secrets=secrets)
+
+    assert waived.skipped_key_count
+    assert _rows(target.parent / "complete") == image.rows
 
 
 def test_a_restored_server_tells_only_events_of_its_own(data_dir: Path, target: Path) -> None:
@@ -291,7 +371,7 @@ def test_damage_of_a_backup_is_found(data_dir: Path, target: Path, tmp_path: Pat
             assert verify_backup(target, no_progress).problems, path
         path.write_bytes(data)
     assert verify_backup(target, no_progress).problems == []
-    assert len(files) > 5
+    assert len(files) > 4
 
 
 def test_wrong_directories_are_refused(data_dir: Path, target: Path, tmp_path: Path) -> None:

@@ -43,6 +43,13 @@ def test_tuning_settings_without_a_target_are_not_a_backup():
     assert saved_settings({"type": NodeKind.token, "outputs": node}) == {}
 
 
+def test_the_backup_interval_is_saved_for_the_age_limit_of_rehearsals():
+    backup = {"target": "/mnt/backup", "interval_s": 3600}
+    node = {"region": "eu", "sections": {"backup": {**backup, "keep": 3}}}
+
+    assert saved_settings({"type": NodeKind.token, "outputs": node}) == {"backup": backup}
+
+
 def test_the_file_is_private_and_spares_a_file_with_a_similar_name(tmp_path):
     file, other = tmp_path / "secrets", tmp_path / "secrets.new"
     other.write_text("another key")

@@ -224,6 +224,34 @@ def test_a_restored_region_does_not_rely_on_an_old_absence(tmp_path, stack):
     assert client(eu).head_object(Bucket="logs", Key="kept")
 
 
+@pytest.mark.slow
+def test_a_region_that_is_restored_without_its_secret_gets_the_keys_from_its_peer(tmp_path, stack):
+    regions, backup = Regions(tmp_path), str(tmp_path / "backup")
+    eu, us = regions.servers[EU], regions.servers[US]
+    regions.start(stack)
+    made = [
+        json.loads(rucket(eu, "admin", *words, "-f", "json").stdout)
+        for words in (("user", "create", "carol"), ("service-key", "create", "--user", "carol"))
+    ]
+    keys = [(each["access_key_id"], each["secret_access_key"]) for each in made]
+    assert client(eu, "sts").get_session_token()
+
+    def accepts_keys(server):
+        return all(code_of(client(server, "sts", key).get_caller_identity) == "ok" for key in keys)
+
+    wait_until(lambda: accepts_keys(us), "the keys have arrived")
+    assert rucket(eu, "backup", backup).returncode == 0
+    eu.stop()
+    shutil.rmtree(eu.data_dir)
+    assert "LEFT OUT  2" in run_rucket("restore", backup, "-d", str(eu.data_dir)).stdout
+
+    eu.start()
+
+    wait_until(lambda: accepts_keys(eu), "the keys have returned")
+    assert regions.geo_command(EU, "verify")["result"] == "equal"
+    assert accepts_keys(us)
+
+
 def back_up_region(regions, target, stack):
     """Returns the stopped server of a region, whose cluster backup is in `target`."""
     eu = regions.servers[EU]

@@ -182,7 +182,8 @@ def test_rucket_takes_the_options_that_pages_give_it() -> None:
             words = [word.split("|")[0] for word in line.split("#")[0].split()]
             while words and isinstance(command, TyperGroup):
                 command = subcommand(command, words.pop(0))
-            known = {option for each in getattr(command, "params", ()) for option in each.opts}
+            params = getattr(command, "params", ())
+            known = {option for each in params for option in (*each.opts, *each.secondary_opts)}
             options = {word for word in words if word.startswith("-")} - {"--help"}
             wrong += [(page, line)] if command is None or options - known else []
 

@@ -123,10 +123,14 @@ class EncryptionSettings(Section):
         }
         return self.model_copy(update=changes)
 
+    def named_keys(self) -> dict[str, bytes]:
+        """Returns the keys of `kms_keys` by name."""
+        entries = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
+        return {name: bytes.fromhex(digits) for name, _, digits in entries}
+
     def key_service(self, random: Random) -> KeyService | None:
         """Returns the KMS for SSE-KMS, or None if none is configured."""
-        entries = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
-        keys = {name: bytes.fromhex(digits) for name, _, digits in entries}
+        keys = self.named_keys()
         vault = self.vault.key_service()
         if vault is not None:
             return KeyServices([vault, NamedKeys(keys, random)])

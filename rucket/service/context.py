@@ -157,6 +157,8 @@ class ServiceSettings:
         declared: The items that the server creates at each start if they are missing.
         is_one_machine: See `rucket.config.settings.Settings.is_one_machine`.
         node_checksum_key: The key with which nodes compare root keys. Empty without a cluster.
+        node_name: The name of this node in its cluster. Empty for a standalone server.
+        shared_values: The settings that must match the store (`rucket.config.shared_settings`).
         region_checksum_key: The key with which regions compare root keys. Empty without regions.
     """
 
@@ -196,6 +198,8 @@ class ServiceSettings:
     compression: DefaultCompression = field(default=DefaultCompression(), kw_only=True)
     is_one_machine: bool = field(default=False, kw_only=True)
     node_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
+    node_name: str = field(default="", kw_only=True)
+    shared_values: Mapping[str, tuple[bytes, ...]] = field(default_factory=dict, kw_only=True)
     region_checksum_key: bytes = field(default=b"", repr=False, kw_only=True)
 
     def offers_storage_class(self, storage_class: str) -> bool:

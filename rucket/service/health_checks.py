@@ -16,6 +16,7 @@ from rucket.service.geo.requests.peer_barriers import PeerBarriers
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.minority_reads import await_readable
 from rucket.service.sessions.shared_work import SharedWork
+from rucket.service.settings_guard import guard_of
 from rucket.state.keys.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:
@@ -139,12 +140,14 @@ class HealthChecks:
             return False
 
     def _is_configured(self) -> bool:
-        """Returns whether the node has applied its declarations and has the needed master keys."""
+        """Returns whether the node has applied its declarations and has the needed keys."""
         context = self._context
         try:
             lacking = context.index.read(
                 lambda snapshot: keys_only_on_peers(snapshot, context.encryption.key_ids)
             )
+            if not guard_of(context).allows_restart_of_next_node():
+                return False
         except OperatingError:
             return False
         return context.has_declared_state() and not lacking

@@ -870,6 +870,24 @@ class DeleteIamUser(Record, frozen=True, tag=43):
     region: str = ""
 
 
+class DeclaredSettings(Record, frozen=True):
+    """A node's shared settings (`rucket.state.keys.shared_settings`).
+
+    Attributes:
+        values: The value or the fingerprints of each setting, by the name of the setting.
+        unchecked: The keys that the node is still trying on the stored data.
+        disproved: The keys that have stored data, of which the node can decrypt nothing.
+    """
+
+    values: dict[str, tuple[bytes, ...]]
+    unchecked: tuple[str, ...] = ()
+    disproved: tuple[str, ...] = ()
+
+    def value_of(self, setting: str) -> tuple[bytes, ...]:
+        """Returns the value of a setting, which is empty if the node lacks the setting."""
+        return self.values.get(setting, ())
+
+
 class DeclareMasterKeys(Record, frozen=True, tag=45):
     """Declares a node's master keys (`rucket.state.keys.master_keys`). Requires cluster version 6.
 
@@ -878,6 +896,7 @@ class DeclareMasterKeys(Record, frozen=True, tag=45):
         key_ids: The node's keys, starting with the first key in its configuration.
         peers: All nodes that the node knows of, including nodes that have not registered yet.
         required: The keys without which the node refuses to start.
+        settings: The node's other keys and shared settings. Requires cluster version 10.
     """
 
     commit_id: Id
@@ -885,6 +904,7 @@ class DeclareMasterKeys(Record, frozen=True, tag=45):
     key_ids: tuple[KeyId, ...]
     peers: tuple[str, ...] = ()
     required: tuple[KeyId, ...] = ()
+    settings: DeclaredSettings | None = None
 
 
 class CountMasterKeyUsage(Record, frozen=True, tag=46):

@@ -23,8 +23,9 @@ from rucket.observe.metrics.replication_metrics import LOCAL
 from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.problems.readings import Readings
 from rucket.ports.index import Table
-from rucket.ports.monitoring import BucketSize, NodeStatus, Traffic
+from rucket.ports.monitoring import BucketSize, NodeStatus, Problem, Traffic
 from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices
+from rucket.service.admin.settings_problems import settings_problems
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, TRANSFERS_ID
@@ -201,7 +202,10 @@ class Monitor:
             encrypts_bulk_data=self._encrypts_bulk_data,
             secret_ids=self._secret_ids,
             reached_limits=readings.reached_limits(now_ms),
-            problems=self._watch.evaluate(readings, now_ms, self._database_error),
+            problems=(
+                *self._watch.evaluate(readings, now_ms, self._database_error),
+                *self._settings_problems(),
+            ),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),
             object_count=readings.total("rucket_objects_total"),
@@ -213,6 +217,11 @@ class Monitor:
                 if each.value or each.labels["target"] != LOCAL  # It exists even without a rule.
             },
         )
+
+    def _settings_problems(self) -> tuple[Problem, ...]:
+        with self._log_failures("compare the settings with the store"):
+            return settings_problems(self._context)
+        return ()
 
     def _bucket_sizes(self, now_s: int) -> dict[int, BucketSize]:
         sizes = {}

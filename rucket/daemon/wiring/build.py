@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rucket.cluster.fullness import is_full, is_in_full_minority
+from rucket.config.shared_settings import shared_values
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.failed_disks import FailedDisks
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
@@ -73,6 +74,7 @@ from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.open_readers import OpenReaders
+from rucket.service.settings_guard import with_sealing_check
 from rucket.service.upload_memory import TransferMemory, UploadMemory
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
@@ -517,6 +519,12 @@ def _build_client(
         reported_classes=UNKNOWN_CLASSES if cluster is None else cluster.members.reported_classes,
     )
     service_settings = _service_settings(settings, directory, clock.wall_ms())
+    if row_versions is not None:  # Only a running server declares its settings.
+        service_settings = replace(
+            service_settings,
+            node_name=settings.cluster.node_id,
+            shared_values=shared_values(settings, service_settings.sealing_key),
+        )
     lease = ReadLease(None if row_versions is None else row_versions.lease)
 
     def has_lease() -> bool:
@@ -641,6 +649,7 @@ def _build_client(
     # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
     registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()
     context = with_active_key(context, registered[0] if registered else b"")
+    context = with_sealing_check(context)
     if coordinate is not None:
         context = replace(context, commits=coordinate(context))
     return GatewayParts(context, tasks, commits, index, devices, cluster)

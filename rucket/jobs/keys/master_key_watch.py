@@ -1,4 +1,4 @@
-"""Declares a node's master keys to the cluster, and keeps the node's key registry up to date.
+"""Declares a node's keys and shared settings, and keeps the node's key registry up to date.
 
 This task runs on every node. It is not a job and cannot be paused, because the cluster would then
 choose the active key from stale information.
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 import msgspec
 
+from rucket.jobs.keys.settings_declaration import SettingsDeclaration
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CommitUnknownError, MajorityLostError, OperatingError
 from rucket.model.feature_versions import MASTER_KEYS_VERSION
@@ -18,6 +19,7 @@ from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.tasks import next_change_poll
 from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
+from rucket.service.node_versions import await_startup_version
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeclareMasterKeys
 from rucket.state.keys.master_key_usage import key_usage
@@ -30,6 +32,7 @@ from rucket.state.keys.master_keys import (
     master_keys,
     needed_keys,
 )
+from rucket.state.keys.shared_settings import settings_after, shared_settings
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -37,8 +40,10 @@ if TYPE_CHECKING:
     from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
+    from rucket.state.commands import DeclaredSettings
 
 POLL_INTERVAL_S: Final = 1.0
+_TRIAL_PAUSE_S: Final = 0.05
 
 _logger = logging.getLogger(__name__)
 
@@ -79,13 +84,20 @@ class MasterKeyWatch:
         self._awaited: set[bytes] = set()  # The previous keys whose retirement is not logged yet.
         self._missing: set[bytes] = set()
         self._logged_phase = ""
+        self._declaration = SettingsDeclaration(context)
+        self._settings: DeclaredSettings | None = None
 
     async def run(self) -> NoReturn:
         """Calls `check` periodically."""
         error_reporter = RateLimitedErrorReporter("master keys", self._context.clock)
         while True:
             try:
+                if self._context.index.read(cluster_version) < MASTER_KEYS_VERSION:
+                    await await_startup_version(self._context)  # A new cluster is already ready.
                 await self.check()
+                if self._declaration.has_work:
+                    await self._context.tasks.sleep(_TRIAL_PAUSE_S)
+                    continue
             except (MajorityLostError, DatabaseUnavailableError, CommitUnknownError) as error:
                 _logger.debug("cannot compare master keys with the cluster yet: %s", error)
             except OperatingError as error:
@@ -100,7 +112,9 @@ class MasterKeyWatch:
         """
         await self._register_needed_keys()
         await self._unregister_mistaken_key()
+        self._settings = await self._declaration.step()
         await self._declare()
+        self._declaration.log_problems()
         self._report_usage()
         self._awaited.update(set(self._registered).intersection(self._key_ids[1:]))
         if self._awaited:
@@ -154,13 +168,15 @@ class MasterKeyWatch:
             return
         stored = context.index.read(master_keys)
         if context.cluster is None:
-            if not self._key_ids and not stored.by_node:
+            if not self._key_ids and not stored.by_node and self._settings is None:
                 return  # This server has never had a key.
         elif self._node == STANDALONE:
             self._node = (await context.cluster.view()).node
         # An earlier process may have unregistered a key without logging that.
         self._awaited.update(set(stored.required.get(self._node, ())) & set(self._key_ids[1:]))
-        command = DeclareMasterKeys(b"", self._node, self._key_ids, (), tuple(self._registered))
+        command = DeclareMasterKeys(
+            b"", self._node, self._key_ids, (), tuple(self._registered), self._settings
+        )
         if context.cluster is not None and self._has_effect(command):
             peers = tuple(each.name for each in (await context.cluster.view()).members)
             command = msgspec.structs.replace(command, peers=peers)
@@ -174,7 +190,8 @@ class MasterKeyWatch:
         After the removal of a node, even a repeated declaration can activate a key.
         """
         with self._context.index.snapshot() as snapshot:
-            return after_declaration(snapshot, command) != master_keys(snapshot)
+            after = after_declaration(snapshot, command), settings_after(snapshot, command, 0)
+            return after != (master_keys(snapshot), shared_settings(snapshot))
 
     def _report_usage(self) -> None:
         with self._context.index.snapshot() as snapshot:

@@ -24,6 +24,7 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
+from rucket.service.settings_standing import standing_of
 from rucket.state.access.access_effects import key_grant_hlcs
 from rucket.state.credentials.service_keys import ServiceKey, find_service_key
 from rucket.state.grants.dependencies import first_key_hlcs
@@ -66,8 +67,14 @@ def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials
 
     Raises:
         CorruptionError: The secret cannot be decrypted.
+        ServiceUnavailable: The key belongs to a configured user whom only other nodes can verify.
     """
-    configured = _configured_credentials(context.settings).get(access_key_id)
+    settings = context.settings
+    if settings.shared_values:
+        standing = context.index.read(lambda snapshot: standing_of(settings, snapshot))
+        if standing.differing and not standing.accepts_access_key(access_key_id):
+            return None
+    configured = _configured_credentials(settings).get(access_key_id)
     if configured is not None:
         return configured
 
@@ -214,6 +221,10 @@ def _find_by_id(
     """Returns the user with this canonical ID, or None if the user no longer exists."""
     for configured in settings.users:
         if configured.canonical_id == canonical_id:
+            if settings.shared_values and not standing_of(settings, snapshot).accepts_user(
+                configured
+            ):
+                break
             return configured
     name = find_user_name(snapshot, "canonical_id", canonical_id)
     return None if name is None else find_user(snapshot, name)

@@ -20,6 +20,8 @@ from rucket.service.identity.principals import resolve_grants, resolve_role, res
 from rucket.service.identity.users import find_credentials
 from rucket.service.sessions.revocation import revocations_of, user_id_of
 from rucket.service.sessions.tokens import KeyOrigin
+from rucket.service.settings_guard import guard_of
+from rucket.service.settings_standing import unavailable_setting
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -115,6 +117,8 @@ def _web_requester(context: ServiceContext, origin: WebOrigin) -> Requester:
         raise _session_ended_error(
             "the session's OpenID Connect issuer is not configured on this server"
         )
+    if not guard_of(context).standing().accepts_issuer(origin.issuer):
+        raise unavailable_setting("auth.issuers")
     root = resolve_user(context, origin.account_root_id)
     if root is None:
         raise _session_ended_error("the session's account is disabled or has been deleted")

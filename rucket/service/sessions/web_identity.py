@@ -39,6 +39,8 @@ from rucket.service.sessions.web_tokens import (
     names_in,
     subject_of,
 )
+from rucket.service.settings_guard import guard_of
+from rucket.service.settings_standing import unavailable_setting
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import client_ids_of, find_by_name
 
@@ -84,6 +86,8 @@ async def assume_role_with_web_identity(
             "The issuer of the token is not trusted. Add its URL to auth.issuers in the server's "
             "settings."
         )
+    if not guard_of(context).standing().accepts_issuer(issuer.url):
+        raise unavailable_setting("auth.issuers")
     await context.singleton(_keys_by_issuer)[issuer.url].verify(token)
     check_times(claims, context.clock.wall_ms())
     audiences = audiences_of(claims, issuer.audiences)

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"
+SHARED_SETTINGS: Final = b"shared_settings"
 PENDING_GRANT_PREFIX: Final = b"held-grant/"
 SETTING_CONFLICT_PREFIX: Final = b"setting-conflict/"
 
@@ -101,7 +102,7 @@ def _describes_membership(table: Table, key: bytes) -> bool:
 
 def _affects_authorization(table: Table, key: bytes, kinds: Mapping[int, EntityKind[Any]]) -> bool:
     if table is Table.META:
-        return key == CLUSTER_VERSION or key.startswith(
+        return key in (CLUSTER_VERSION, SHARED_SETTINGS) or key.startswith(
             (PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)
         )
     if table is Table.ENTITIES and key:

@@ -31,6 +31,7 @@ from rucket.state.access.authorization_epoch import (
     AUTHORIZATION_EPOCH,
     PENDING_GRANT_PREFIX,
     SETTING_CONFLICT_PREFIX,
+    SHARED_SETTINGS,
     decode_epoch_row,
 )
 from rucket.state.buckets.quota_counters import quota_problems
@@ -41,6 +42,7 @@ from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
 from rucket.state.keys.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
 from rucket.state.keys.master_keys import DECLARED_KEYS, MASTER_KEYS
+from rucket.state.keys.shared_settings import STORED_SETTINGS
 from rucket.state.outcomes import (
     NOOP_COUNT_MIN,
     OUTCOME_COUNT_MIN,
@@ -141,6 +143,8 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
         return DecodedRow({"name": name}, {"epoch": epoch, "membership_hlc": membership_hlc})
     if key == MASTER_KEYS:
         return DecodedRow({"name": name}, DECLARED_KEYS.decode(value))
+    if key == SHARED_SETTINGS:
+        return DecodedRow({"name": name}, STORED_SETTINGS.decode(value))
     if key == MASTER_KEY_USAGE:
         return DecodedRow({"name": name}, KEY_USAGE.decode(value))
     if key.startswith((PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)):

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import ServiceUnavailable
-from rucket.model.feature_versions import MASTER_KEYS_VERSION
+from rucket.model.feature_versions import MASTER_KEYS_VERSION, SHARED_SETTINGS_VERSION
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
+from rucket.state.access.authorization_epoch import SHARED_SETTINGS
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     CompleteMultipartUpload,
@@ -31,6 +32,7 @@ from rucket.state.keys.master_key_usage import (
     put_key_usage,
 )
 from rucket.state.keys.master_keys import DECLARED_KEYS, MASTER_KEYS, accepts_key, after_declaration
+from rucket.state.keys.shared_settings import STORED_SETTINGS, settings_after, shared_settings
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.rows import CONFLICT, UPLOAD, find_upload, upload_row_key
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
@@ -71,13 +73,17 @@ def key_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
 
 
 def declare_master_keys(command: DeclareMasterKeys, hlc: int, transaction: Transaction) -> Outcome:
-    """Records a node's keys, and activates a key if all nodes agree on it."""
+    """Records a node's keys and settings, and activates those on which the nodes agree."""
     if cluster_version(transaction) < MASTER_KEYS_VERSION:
         return Conflicted()
     keys = after_declaration(transaction, command)
     transaction.put(Table.META, MASTER_KEYS, DECLARED_KEYS.encode(keys))
     if command.key_ids and not counted_tables(transaction):
         put_key_usage(transaction, KeyUsage())
+    if cluster_version(transaction) >= SHARED_SETTINGS_VERSION:
+        settings = settings_after(transaction, command, hlc)
+        if settings != shared_settings(transaction):  # A write advances the authorization epoch.
+            transaction.put(Table.META, SHARED_SETTINGS, STORED_SETTINGS.encode(settings))
     return Committed(hlc)
 
 

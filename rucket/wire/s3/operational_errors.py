@@ -11,12 +11,16 @@ from typing import Final
 
 from rucket.model import errors
 from rucket.ports.database import DatabaseUnavailableError
+from rucket.service.settings_guard import WrongSealingKeyError
 
 _TRANSIENT_MESSAGES: Final[dict[type[errors.OperatingError], str]] = {
     errors.StorageFullError: "There is not enough free space to store this data. Reads still work.",
     errors.DeviceUnavailableError: "A storage device is unavailable. Please try again later.",
     DatabaseUnavailableError: "The metadata database is unavailable. Please try again later.",
     errors.KeyServiceUnavailableError: ("The KMS is unavailable. Please try again later."),
+    WrongSealingKeyError: (
+        "This node stores no secrets, because its auth.sealing_key differs from the store's key."
+    ),
     errors.MajorityLostError: (
         "Too few nodes of this cluster are reachable. Please try again later."
     ),

@@ -1,4 +1,5 @@
-"""Refuses the requests of clients while this region must catch up.
+"""Refuses the requests of clients while this region must catch up, or while this node's settings
+contradict the store.
 
 The root key keeps working for administration. No other credentials do, because they may have been
 deleted in the changes that the region lacks.
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
 from rucket.service.geo.membership.joining import current_closure, find_closure
+from rucket.service.settings_guard import guard_of
 from rucket.state.regions.serving import CLOSURE, Reason
 
 if TYPE_CHECKING:
@@ -56,6 +58,7 @@ class ServingGate:
         self._asking_count = self._verifying_count = 0
         self._may_lack_note = True
         self._read_closure = CLOSURE.reader()
+        self._settings = guard_of(context)
 
     def start(self, peers: Iterable[Peer], open_log: Callable[[], LogReader] | None) -> None:
         """Asks the peers whether this region was rolled back. Call this before any request."""
@@ -106,7 +109,7 @@ class ServingGate:
         """Returns whether clients must be refused. `index` replaces the context's index."""
         if not self._is_enforced:
             return False
-        if self._verifying_count or self.is_asking:
+        if self._verifying_count or self.is_asking or self._settings.contradictions(index):
             return True
         if self._may_lack_note:
             if current_closure(self._context) is not None:
@@ -122,6 +125,8 @@ class ServingGate:
         """Returns the error for clients, or None if the gate is open."""
         if not self.is_closed():
             return None
+        if (error := self._settings.refusal()) is not None:
+            return error
         if self._context.settings.other_regions:
             return ServiceUnavailable(_CATCHING_UP)
         closure = current_closure(self._context)

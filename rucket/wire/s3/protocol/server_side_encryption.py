@@ -33,6 +33,7 @@ from rucket.model.objects.encryption import SSE_C, SSE_KMS, decode_encryption_re
 from rucket.service.encryption.key_ring import KEY_SIZE_BYTES, KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
 from rucket.service.identity.users import derived_account_id
+from rucket.service.settings_guard import require_kms_key
 from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.xml.reader import read_server_side_encryption_configuration
 
@@ -167,6 +168,7 @@ async def encryption_of_write(
             method = method._replace(has_bucket_key=default.has_bucket_key)
     if method.algorithm == SSE_KMS:
         kms_context = _context(headers)
+        await require_kms_key(context, _kms_key_name(context, method.kms_key_id))
         key_id = _kms_key(context, method.kms_key_id)
         assert encryption.key_service is not None, "a KMS must be configured if a KMS key was found"
         key, sealed = await context.tasks.run_blocking(
@@ -336,10 +338,15 @@ def _kms_key(context: ServiceContext, key_id: str) -> str:
         raise OperationNotImplemented(
             "Encryption with aws:kms was requested, but this server has no KMS configured."
         )
-    name = key_id.rpartition("key/")[2] or service.default_key_id
+    name = _kms_key_name(context, key_id)
     if not name or not service.has_key(name):
         raise KMSNotFoundException(f"Key '{key_id}' does not exist")
     return name
+
+
+def _kms_key_name(context: ServiceContext, key_id: str) -> str:
+    service = context.encryption.key_service
+    return key_id.rpartition("key/")[2] or ("" if service is None else service.default_key_id)
 
 
 def _is_arn(key_id: str) -> bool:

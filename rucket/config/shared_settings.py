@@ -30,7 +30,6 @@ _KMS_KEY_ID_INFO: Final = b"rucket named key id v1"
 _FINGERPRINT_SIZE_BYTES: Final = 12
 
 SHARED_CLUSTER_SETTINGS: Final = (
-    "accepted_tolerance",
     "copies",
     "fragments",
     "fragments_from_bytes",

@@ -41,7 +41,10 @@ def test_a_region_with_another_root_key_is_reported_until_its_key_is_corrected(t
 @pytest.mark.slow
 def test_a_node_with_another_root_key_is_reported(tmp_path):
     cluster = Cluster(tmp_path)
-    _set_root_secret(cluster.servers["three"], "another-secret-of-the-root-user")
+    three = cluster.servers["three"]
     with ExitStack() as stack:
         cluster.start(stack)
+        three.stop()
+        _set_root_secret(three, "another-secret-of-the-root-user")
+        three.spawn()
         wait_until(lambda: "nodes have different root keys" in _problems(cluster.servers["one"]))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 REGION_WIDE_SETTINGS = {
     "auth": ("issuers", "sealing_key"),
     "cluster": (
-        *("copies", "fragments", "fragments_per"),
+        *("copies", "fragments", "fragments_from_bytes", "fragments_per", "level", "levels"),
         *("out_after_s", "placement", "repair_fill_max"),
     ),
     "database": ("url",),

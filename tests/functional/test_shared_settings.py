@@ -1,0 +1,63 @@
+"""Real nodes whose configured users and keys differ."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.clients import boto_client, client_of, code_of
+from tests.support.cluster import Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import Credentials
+
+_APP = Credentials("app", "app-key", "app-secret")
+_USER = {"name": "app", "access_key": _APP.access_key, "secret_key": _APP.secret_key}
+
+
+def _restart(server, *, waits=True, **auth):
+    server.stop()
+    server.config["auth"] = {**server.config["auth"], **auth}
+    if waits:
+        server.start()
+    else:
+        server.spawn()
+        server.wait_live()
+
+
+@pytest.mark.slow
+def test_a_forgotten_node_refuses_a_removed_user_and_a_wrong_sealing_key_closes_a_node(tmp_path):
+    cluster = Cluster(tmp_path)
+    one, two, three = servers = list(cluster.servers.values())
+    for server in servers:
+        server.config["auth"] = {**server.config["auth"], "users": [_USER]}
+
+    def problems():
+        return run_rucket("admin", "problems", "-c", str(one.config_path)).stdout
+
+    with ExitStack() as stack:
+        cluster.start(stack)
+        app = boto_client(three, "s3", _APP)
+        app.create_bucket(Bucket="bucket")
+        app.put_object(Bucket="bucket", Key="key", Body=b"data")
+        for _ in range(3):  # The response cache must not outlast the user.
+            app.get_object(Bucket="bucket", Key="key")["Body"].read()
+
+        _restart(one, users=[])
+        assert app.get_object(Bucket="bucket", Key="key")["Body"].read() == b"data"
+        _restart(two, users=[])
+
+        assert code_of(app.get_object, Bucket="bucket", Key="key") == "InvalidAccessKeyId"
+        assert code_of(app.put_object, Bucket="bucket", Key="key") == "InvalidAccessKeyId"
+        assert three.is_ready()
+
+        _restart(three, waits=False, users=[], sealing_key="ee" * 32)
+        summary = "Node three does not serve, because its auth.sealing_key differs"
+        wait_until(lambda: summary in problems(), "the wrong key is reported")
+        assert not three.is_ready()
+        assert code_of(client_of(three, 1).list_buckets) == "ServiceUnavailable"
+        create = run_rucket("admin", "user", "create", "ann", "-c", str(three.config_path))
+        assert "auth.sealing_key" in create.stderr
+        assert one.is_ready()
+        assert two.is_ready()

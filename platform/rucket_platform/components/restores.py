@@ -32,7 +32,8 @@ def check_restore(topology: Topology) -> None:
         raise pulumi.RunError(
             "A replicating region gets its data from the other regions, so unset "
             f"{RESTORE_REGION}. If all regions are lost, restore one region in a new stack without "
-            "`replicate`, and add the other regions afterwards.",
+            "`replicate`, run `rucket geo serve --yes` there, and add the other regions "
+            "afterwards.",
         )
 
 

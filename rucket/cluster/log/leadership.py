@@ -33,6 +33,7 @@ class LeadershipReview:
 
     Attributes:
         successors: Empty unless a handover is in progress.
+        unsuitable: The nodes that count as marked out, although they are not.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class LeadershipReview:
         handshakes: Mapping[str, Handshake],
     ) -> None:
         self.successors: set[str] = set()
+        self.unsuitable: frozenset[str] = frozenset()
         self._node = node
         self._clock = clock
         self._cluster_clock = cluster_clock
@@ -75,7 +77,7 @@ class LeadershipReview:
         self._compared_s = now_s
         self._links.send_handshakes(sorted(self._voters() - {self._node}))
         self._cluster_clock.evaluate(self._voters())
-        out = {name for name, node in nodes.items() if node.is_out}
+        out = {name for name, node in nodes.items() if node.is_out} | self.unsuitable
         faster = self._storage.speed.faster_voters(self._reported_sync_us(member), now_s)
         is_unsuitable = self._cluster_clock.is_wrong or self._node in out
         member.avoids_leadership = is_unsuitable or bool(faster)

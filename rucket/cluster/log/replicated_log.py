@@ -258,6 +258,10 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._links.set_peers(known.keys() - {self._node})
         self._wake()
 
+    def set_unsuitable_leaders(self, names: frozenset[str]) -> None:
+        """Names the nodes that must hand over leadership, because they cannot run its jobs."""
+        self._leadership.unsuitable = names
+
     @property
     def _raft_log(self) -> RaftLog:
         return self._storage.raft_log

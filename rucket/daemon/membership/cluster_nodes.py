@@ -33,6 +33,7 @@ from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
 from rucket.state.kept_tolerance import kept_tolerance
+from rucket.state.keys.shared_settings import shared_settings
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 
 if TYPE_CHECKING:
@@ -96,12 +97,14 @@ class KnownCluster(NamedTuple):
         nodes: the result of `current_nodes`.
         policy: the placement policy that the nodes agreed on, or None if they have not agreed yet.
         version: the active cluster version.
+        with_wrong_keys: the nodes whose sealing key or KMS keys contradict the store.
     """
 
     nodes: Sequence[ClusterNode]
     is_rebalancing_enabled: bool
     policy: Policy | None
     version: int
+    with_wrong_keys: frozenset[str] = frozenset()
 
 
 def read_cluster(
@@ -116,7 +119,11 @@ def read_cluster(
         is_rebalancing_enabled = snapshot.get(Table.META, REBALANCE_PAUSED) is None
         choice = agreed_placement(snapshot).choice
         policy = agreed_policy(choice, kept_tolerance(snapshot, choice))
-        return KnownCluster(nodes, is_rebalancing_enabled, policy, cluster_version(snapshot))
+        version, wrong = (
+            cluster_version(snapshot),
+            shared_settings(snapshot).nodes_with_wrong_keys(),
+        )
+        return KnownCluster(nodes, is_rebalancing_enabled, policy, version, wrong)
 
 
 async def follow_nodes(

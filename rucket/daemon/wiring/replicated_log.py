@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
+from typing_extensions import override
 
 from rucket.daemon.membership.identity import identity_of
 from rucket.model.encoding.bind_address import parse_bind_address
@@ -111,6 +112,11 @@ class ReplicatedLogParts(MemberParts):
 
     log: ReplicatedLog
     paths: SnapshotPaths
+
+    @override
+    def update(self, cluster: KnownCluster) -> None:
+        MemberParts.update(self, cluster)  # A dataclass with slots cannot use a bare `super()`.
+        self.log.set_unsuitable_leaders(cluster.with_wrong_keys)
 
 
 def build_member_log(

@@ -16,6 +16,7 @@ match if they have a common element. The empty tuple means that the setting is a
 from __future__ import annotations
 
 from collections import Counter
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -99,6 +100,15 @@ class SharedSettings(Record, frozen=True):
     replaced_hlc: int = 0
     retired_root_keys: Value = ()
 
+    def nodes_with_wrong_keys(self) -> frozenset[str]:
+        """Returns the nodes that have another key than the one in force under the same name."""
+        return frozenset(
+            node
+            for node, declared in self.by_node.items()
+            for setting, value in declared.values.items()
+            if encrypts_data(setting) and not matches(value, self.in_force.get(setting, value))
+        )
+
     def nodes_in_agreement(self, setting: str) -> list[str]:
         """Returns the nodes that have declared the value that is in force."""
         value = self.in_force.get(setting, ())
@@ -106,12 +116,13 @@ class SharedSettings(Record, frozen=True):
 
 
 STORED_SETTINGS: Final = Codec(SharedSettings)
+_decode = lru_cache(maxsize=4)(STORED_SETTINGS.decode)  # Every process polls this row.
 
 
 def shared_settings(snapshot: Snapshot) -> SharedSettings:
     """Returns the declared settings and the values that are in force."""
     value = snapshot.get(Table.META, SHARED_SETTINGS)
-    return SharedSettings() if value is None else STORED_SETTINGS.decode(value)
+    return SharedSettings() if value is None else _decode(value)
 
 
 def settings_after(snapshot: Snapshot, command: DeclareMasterKeys, hlc: int) -> SharedSettings:

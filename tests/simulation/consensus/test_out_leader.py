@@ -30,3 +30,16 @@ def test_a_leader_that_is_out_transfers_leadership_to_a_voter_that_is_not() -> N
         assert healthy.log.view().term == term
 
     run_scenario(0, scenario)
+
+
+def test_a_leader_with_a_wrong_key_transfers_leadership() -> None:
+    """The leader's backups and its replication to other regions need the right sealing key."""
+
+    async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
+        healthy = await begin_cluster(cluster, tasks)
+        for node in cluster.nodes.values():
+            node.log.set_unsuitable_leaders(frozenset(cluster.nodes) - {healthy.name})
+
+        await run_until(tasks, lambda: healthy.log.is_leader)
+
+    run_scenario(0, scenario)

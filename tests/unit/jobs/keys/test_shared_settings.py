@@ -37,6 +37,7 @@ from rucket.service.settings_standing import CHANGE_S_MAX
 from rucket.state import commands as c
 from rucket.state.access.authorization_epoch import SHARED_SETTINGS, authorization_epoch
 from rucket.state.apply import apply_entries
+from rucket.state.keys.shared_settings import shared_settings
 from rucket.state.outcomes import Committed, RecentOutcomes
 from rucket.state.rows import find_user
 from tests.unit.service.world import OWNER_ID, DirectCommits, World
@@ -241,6 +242,7 @@ def test_a_node_with_another_sealing_key_neither_serves_nor_stores_a_secret():
     store = Store().start().start("c", sealing_key="ee" * 32)
 
     assert store.serving() == "ab"
+    assert store.index.read(shared_settings).nodes_with_wrong_keys() == {"c"}
     with pytest.raises(WrongSealingKeyError):
         store.issue_key("c")
     store.issue_key("a")

@@ -207,6 +207,9 @@ rucket-roles:
 rucket-grants:
   RucketGrantNamesNobody:
     summary: The policy of {{ $labels.resource }} in region {{ $labels.region }} has a grant to {{ $labels.principal }} that names nobody
+rucket-declarations:
+  RucketDeclarationNotInForce:
+    summary: The declaration of {{ $labels.item }} is not fully in force in region {{ $labels.region }}
 rucket-quotas:
   RucketBucketQuotaNearlyReached:
     summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota

@@ -376,6 +376,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketGrantNames.*"})
         eval_time: 20m
         exp_samples: []
+  - name: "A declaration is not in force until the stored value agrees"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_declaration_not_in_force{region="eu", node="a", item="policy", cause="stored"}', values: "1x10 stale"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketDeclaration.*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RucketDeclarationNotInForce"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketDeclaration.*"})
+        eval_time: 20m
+        exp_samples: []
   - name: "A notification target is down for half an hour and loses events"
     interval: 1m
     input_series:

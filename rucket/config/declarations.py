@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rucket.config.bucket_documents import anonymous_policy, json_bytes
+from rucket.config.bucket_documents import json_bytes
 from rucket.config.text_files import read_text
 from rucket.model.buckets import configurations as kinds
 from rucket.model.buckets.compression import COMPRESSION
@@ -27,6 +27,7 @@ from rucket.model.invalid_field import InvalidField
 from rucket.model.objects.encryption import SSE_KMS
 from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
+from rucket.service.declarations.anonymous import anonymous_policy
 from rucket.service.declarations.plan import (
     Declarations,
     DeclaredAccount,
@@ -108,6 +109,7 @@ def read_declarations(settings: Settings) -> Declarations:
         ),
         tuple(_user(*pair, settings, used_keys) for pair in zip(users, declare.users, strict=True)),
         tuple(_account(*pair, settings) for pair in zip(accounts, declare.accounts, strict=True)),
+        declare.revision,
     )
 
 
@@ -174,7 +176,8 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
         acl = None if bucket.acl is None else declared_buckets.read_acl(bucket.acl)
     # An existing bucket gets its restrictions before its policy.
     documents = _restrictions(location, bucket, acl, is_public=is_public) | documents
-    return DeclaredBucket(bucket.name, is_versioned, documents, is_public, acl)
+    is_private = policy is None and "anonymous" in bucket.model_fields_set
+    return DeclaredBucket(bucket.name, is_versioned, documents, is_public, acl, is_private)
 
 
 def _limits_and_compression(location: _Location, bucket: BucketDeclaration) -> dict[str, bytes]:

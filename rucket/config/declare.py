@@ -129,7 +129,7 @@ class BucketDeclaration(Section):
         cors: CORS rules in the JSON format of the AWS CLI, as a table or a string.
         website: website configuration in the JSON format of the AWS CLI, as a table or a string.
         acl: a canned ACL such as ``public-read``, or a table with ``Grants`` in the JSON format of
-            the AWS CLI. It is applied only when the bucket is created. The bucket's owner cannot
+            the AWS CLI. The bucket's owner cannot
             read anonymous uploads that an ACL allows, so use `anonymous` for those.
         ownership: Object Ownership setting. ``BucketOwnerEnforced`` disables ACLs.
         public_access_block: public access block in the JSON format of the AWS CLI, as a table or
@@ -286,6 +286,9 @@ class DeclareSettings(Section):
         groups: IAM groups to create.
         users: IAM users to create.
         accounts: limits to set for the accounts in the settings.
+        revision: raise this number to apply access that an earlier file has already declared, or
+            to overwrite the changes by hand that `rucket admin problems` reports. A file with a
+            lower number than an earlier file can only restrict access.
     """
 
     buckets: tuple[BucketDeclaration, ...] = ()
@@ -293,6 +296,7 @@ class DeclareSettings(Section):
     groups: tuple[GroupDeclaration, ...] = ()
     users: tuple[UserDeclaration, ...] = ()
     accounts: tuple[AccountDeclaration, ...] = ()
+    revision: int = Field(default=0, ge=0, lt=1 << 53)
 
     @property
     def is_empty(self) -> bool:

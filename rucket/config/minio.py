@@ -863,7 +863,9 @@ def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]
 def _default_buckets(text: str) -> Iterator[BucketDeclaration]:
     for item in re.findall(r"[^,;\s]+", text):
         name, _, access = item.partition(":")
-        values = {"name": name, "anonymous": {"": "none", "private": "none"}.get(access, access)}
+        values = {"name": name}
+        if access:  # Without a level, the bucket's policy is left to `mc anonymous set`.
+            values["anonymous"] = "none" if access == "private" else access
         try:
             yield BucketDeclaration.model_validate(values)
         except ValidationError as error:

@@ -104,7 +104,10 @@ async def main(
     )
     tasks = [
         *work.start(parts.tasks, runner),
-        spawn(DECLARATIONS.apply(gateway, partial(connect_regions, settings)), "declarations"),
+        spawn(
+            DECLARATIONS.apply(settings, gateway, partial(connect_regions, settings)),
+            "declarations",
+        ),
         spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
         spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),

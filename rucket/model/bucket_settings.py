@@ -10,6 +10,7 @@ from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.compatibility import COMPATIBILITY
 from rucket.model.buckets.compression import COMPRESSION
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.rate_limits import RATE_LIMITS
@@ -56,6 +57,9 @@ BUCKET_SETTINGS: Final = {
     documents.WEBSITE: BucketSetting(_ALWAYS, AccessEffect.NONE),
     COMPATIBILITY: BucketSetting(versions.COMPATIBILITY_VERSION, AccessEffect.NONE),
     COMPRESSION: BucketSetting(versions.COMPRESSION_VERSION, AccessEffect.NONE, (COMPRESSION,)),
+    DECLARED_LIMITS: BucketSetting(
+        versions.DECLARED_ACCESS_VERSION, AccessEffect.LIMIT, (DECLARED_LIMITS,)
+    ),
     IMPORT: BucketSetting(versions.IMPORTS_VERSION, AccessEffect.NONE),
     NOTIFICATION: BucketSetting(versions.NOTIFICATIONS_VERSION, AccessEffect.NONE),
     QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE, (QUOTA,)),

@@ -83,6 +83,7 @@ KEPT_RETRIES_VERSION: Final = 9  # A failed attempt does not postpone a requeste
 TENANT_LIMITS_VERSION: Final = 9  # Rate limits and the quotas of accounts are enforced.
 
 BOUND_GRANTS_VERSION: Final = 10  # Every grant is bound to an ID, and IDs count for no size limit.
+DECLARED_ACCESS_VERSION: Final = 10  # Applied declarations are recorded, and can limit requests.
 ENCRYPTED_COPIES_VERSION: Final = 10  # A part copy can encrypt an unencrypted upload.
 WRAPPED_BACKUP_KEYS_VERSION: Final = 10  # The sealing keys of earlier backups are encrypted.
 SHARED_SETTINGS_VERSION: Final = 10  # The index records the settings that nodes must share.

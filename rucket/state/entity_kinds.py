@@ -22,6 +22,7 @@ import msgspec
 
 from rucket.model.bucket_settings import BUCKET_SETTINGS
 from rucket.model.buckets.compression import COMPRESSION
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.objects.imports import IMPORT
@@ -32,6 +33,7 @@ from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials.key_uses import KEY_USE, KeyUseView
 from rucket.state.credentials.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
 from rucket.state.credentials.session_kinds import SESSION_KINDS
+from rucket.state.declarations import DECLARATION_KINDS
 from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.iam.record_view import RecordView
@@ -83,6 +85,7 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
     **RECORD_KINDS,
     **SESSION_KINDS,
     **SERVICE_KEY_KINDS,
+    **DECLARATION_KINDS,
     KEY_USE.number: KEY_USE,
     LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
     SETTING_REQUEST.number: SETTING_REQUEST,
@@ -158,7 +161,7 @@ def required_cluster_version(snapshot: Snapshot) -> int:
     ]
     versions += [
         BUCKET_SETTINGS[name].since_version
-        for name in (IMPORT, RATE_LIMITS, COMPRESSION)
+        for name in (IMPORT, RATE_LIMITS, COMPRESSION, DECLARED_LIMITS)
         if any(buckets_with(snapshot, name))
     ]
     return max(versions, default=0)

@@ -222,7 +222,8 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
         A client, the gateway, and the node's index.
     """
     auth = {"secret_key": CREDENTIALS.secret_access_key}
-    settings = load_settings(None, {"storage": {"data_dir": str(data_dir)}, "auth": auth})
+    sections = {"server": {"aws_bucket_defaults": False}, "storage": {"data_dir": str(data_dir)}}
+    settings = load_settings(None, {**sections, "auth": auth})
     prepare_node_devices(settings.storage)
     row_stamps = RowVersions(bytearray(SIZE_BYTES))
     node = build_node(settings, row_stamps)

@@ -39,6 +39,7 @@ NOT_PROVOKED: Final = {
     "rucket_bucket_import_running": "exists only while an object import is running",
     "rucket_database_available": "needs a metadata database",
     'rucket_database_errors_total{cause="exhausted"}': "needs a metadata database",
+    "rucket_declaration_not_in_force": "needs a declaration that differs from the stored access",
     "rucket_grant_names_nobody": "needs a policy that allows a missing user or role",
     "rucket_hlc_waits_total": "begins with the first wait, and these regions have the same clock",
     "rucket_role_trusts_any_repository": "needs a role that only earlier releases could store",

@@ -414,7 +414,7 @@ def build_gateway(
             data_directory_budget(settings, OsDisk(), IndexSize(directory.index).rows_bytes),
             directory.root,
         ),
-        has_declared_state=DECLARATIONS.allows_readiness,
+        has_declared_state=partial(DECLARATIONS.allows_readiness, settings, shared),
         is_full_unlike_peers=None
         if cluster is None
         else partial(is_in_full_minority, DeviceWatch(directory.root), cluster.members),

@@ -619,6 +619,14 @@ RULES: Final = (
         "The oldest line has been queued for {duration}.",
     ),
     Rule(
+        "RucketDeclarationNotInForce",
+        _WARNING,
+        0,
+        above("rucket_declaration_not_in_force", 0),
+        "The declaration of {item} is not fully in force on node {here}",
+        "The cause is {cause}. Rucket does not widen access until you choose a value.",
+    ),
+    Rule(
         "RucketBucketQuotaNearlyReached",
         _WARNING,
         5 * _MINUTE,

@@ -458,6 +458,19 @@ RUNBOOKS: Final = {
     ),
     "RucketAccessLogLinesLost": _runbook("audit-log.md#what-is-promised", *_ACCESS_LOG_LINES_LOST),
     "RucketAccessLogsWait": _runbook("audit-log.md#access-log-delivery", *_ACCESS_LOG_LINES_LOST),
+    "RucketDeclarationNotInForce": _runbook(
+        "declarations.md#changing-access",
+        "If the cause is a file with an earlier value, restart the node with the current "
+        "`[declare]` section. This problem is normal during a rolling restart.",
+        "If the stored value differs, requests must pass both values. Store the declared value "
+        "through the API, or copy the stored value into the declaration and restart the server.",
+        "To apply the file as it is, raise `declare.revision` and restart the server. This "
+        "overwrites the changes that were made by hand.",
+        "If an access key has its declared secret but is inactive, run `aws iam update-access-key "
+        "--status Active`. Delete the keys that a declared key has replaced.",
+        "If the problem remains, search the log for `declaration`. A public access block may "
+        "forbid the value. Wider access also waits for an unfinished upgrade or for a region.",
+    ),
     "RucketBucketQuotaNearlyReached": _runbook(
         "buckets.md#when-a-bucket-nears-its-quota",
         "Run `rucket admin quota show BUCKET` to see the limits and the usage.",

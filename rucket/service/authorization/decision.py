@@ -22,7 +22,8 @@ the same for trust policies and for actions that have no resource-based policy.
 
 While a grant from another region is pending, a request must also pass the permissions that the
 grant replaced (`rucket.state.grants.ordering`). A bucket that has met another bucket with the same
-name restricts requests too (`rucket.state.access.suspended_settings`).
+name restricts requests too (`rucket.state.access.suspended_settings`), and so does a declaration
+that differs from the stored settings (`rucket.service.declarations.access`).
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".
@@ -48,6 +49,7 @@ from rucket.model.buckets.configurations import (
     bucket_tagging,
     find_configuration,
 )
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS, states_with_declared
 from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION, former_names
 from rucket.model.errors import AccessDenied
 from rucket.model.grant_order import EARLIER_ACCESS
@@ -397,6 +399,11 @@ def decide(
         return strictest(
             decide(access, state, metadata, is_for_account=is_for_account)
             for state in states_of_incarnations(bucket)
+        )
+    if DECLARED_LIMITS in bucket.configurations:
+        return strictest(
+            decide(access, state, metadata, is_for_account=is_for_account)
+            for state in states_with_declared(bucket)
         )
     if FORMER_NAMES in bucket.configurations:
         return _decide_under_all_names(access, bucket, metadata, is_for_account=is_for_account)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.buckets.configurations import POLICY
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.suspensions import FORMER_NAMES, SUSPENSION, suspension_of
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.service.authorization.principal_keys import principal_values
@@ -47,7 +48,12 @@ def may_have_policy(bucket: BucketInfo) -> bool:
 def has_other_states(bucket: BucketInfo) -> bool:
     """Returns whether a request must pass more than a bucket's current settings and name."""
     documents = bucket.configurations
-    return EARLIER_ACCESS in documents or SUSPENSION in documents or FORMER_NAMES in documents
+    return (
+        EARLIER_ACCESS in documents
+        or SUSPENSION in documents
+        or FORMER_NAMES in documents
+        or DECLARED_LIMITS in documents
+    )
 
 
 def states_of_incarnations(bucket: BucketInfo) -> list[BucketInfo]:

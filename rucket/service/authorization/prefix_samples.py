@@ -12,6 +12,7 @@ import msgspec
 
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.buckets.configurations import POLICY
+from rucket.model.buckets.declared_limits import states_with_declared
 from rucket.model.buckets.suspensions import former_names
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.bucket_policy import Effect, read_policy
@@ -83,7 +84,8 @@ def relevant_statements(
         for statement in read_identity_policy(policy.document).statements:
             yield from ((f"{arn}/", statement) for arn in arns)
     earlier = () if bucket is None else states_of_bucket(bucket)
-    for state in (each for it in earlier for each in states_of_incarnations(it)):
+    merged = (each for it in earlier for each in states_of_incarnations(it))
+    for state in (each for it in merged for each in states_with_declared(it)):
         if POLICY in state.configurations:
             for statement in read_policy(state.configurations[POLICY]).statements:
                 yield from ((f"{name}/", statement) for name in (state.name, *former))

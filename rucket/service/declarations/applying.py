@@ -1,20 +1,28 @@
-"""Creates the declared items that are missing. Nothing is deleted or overwritten.
+"""Creates the declared items that are missing, and applies the declared access that has changed.
 
-No progress is stored. Each item is compared with the index, and every command leaves a consistent
-state. A restart after a crash therefore completes the work, and nodes can start concurrently.
+Each item is compared with the index, and every command leaves a consistent state. A restart after a
+crash therefore completes the work, and nodes can start concurrently.
 """
 
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import S3Error
 from rucket.service.audit.changes import server_task
+from rucket.service.declarations.access.deciding import Decision
+from rucket.service.declarations.access.enforcing import (
+    enforce_access,
+    record_access,
+    settle_access,
+)
 from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.identities import review_group, review_policy, review_user
 from rucket.service.declarations.limits import review_limits
+from rucket.service.declarations.plan import catch_up
 from rucket.service.identity.users import find_requester
 
 if TYPE_CHECKING:
@@ -32,31 +40,57 @@ An extra round is needed whenever another node commits a step first.
 _logger = logging.getLogger(__name__)
 
 
-async def apply_declarations(context: ServiceContext, declarations: Declarations) -> None:
-    """Creates what is missing, and logs the items that differ or cannot be created.
+async def apply_declarations(
+    context: ServiceContext, declarations: Declarations, node: str = ""
+) -> None:
+    """Applies the declarations, and logs the items that differ or cannot be created.
+
+    Args:
+        node: The name of this node in its cluster.
 
     Raises:
         OperatingError: The node cannot read or commit now. The call can be repeated.
     """
     await catch_up(context)
-    for title, review in _items(context, declarations):
-        with server_task("ApplyDeclarations"):
-            await _apply(context, title, review)
-        await context.tasks.sleep(0)
+    with server_task("ApplyDeclarations"):
+        decision = await record_access(context, declarations, node, is_caught_up=True)
+        current = decision.current_declarations()
+        # A replaced key must make room for its successor.
+        await enforce_access(context, decision, may_widen=True, kind="key/")
+        # Changed attachments and policies can name new identities.
+        for title, review in _items(context, replace(current, buckets=())):
+            await _apply(context, title, review, is_final=False)
+        for _ in range(2):  # One setting of a bucket can forbid another until it has changed too.
+            await enforce_access(context, decision, may_widen=True)
+        for title, review in _items(context, current):
+            await _apply(context, title, review, is_final=True)
+        await settle_access(context, decision)
 
 
-def is_anything_missing(context: ServiceContext, declarations: Declarations) -> bool:
-    """Returns whether `apply_declarations` would try to commit anything."""
+async def restrict_access(context: ServiceContext, declarations: Declarations, node: str) -> None:
+    """Applies the restrictions in the declarations, which cannot undo another region's revocation.
+
+    Raises:
+        OperatingError: The node cannot read or commit now. The call can be repeated.
+    """
+    await catch_up(context)
+    with server_task("ApplyDeclarations"):
+        decision = await record_access(context, declarations, node, is_caught_up=False)
+        await enforce_access(context, decision, may_widen=False)
+        await settle_access(context, decision)
+
+
+def is_anything_missing(
+    context: ServiceContext, declarations: Declarations, node: str = ""
+) -> bool:
+    """Returns whether `apply_declarations` might create an item or widen any access."""
+    decision = Decision(context, declarations, node)
+    if any(not (each.is_settled or each.is_held) for each in decision.records.values()):
+        return True
     try:
-        return any(review().steps for _, review in _items(context, declarations))
+        return any(review().steps for _, review in _items(context, decision.current_declarations()))
     except S3Error:
         return True
-
-
-async def catch_up(context: ServiceContext) -> None:
-    """Waits until the local index contains every write that the cluster has acknowledged."""
-    if context.cluster is not None:
-        await context.cluster.read_barrier()
 
 
 def _items(
@@ -92,7 +126,10 @@ def _items(
     ]
 
 
-async def _apply(context: ServiceContext, title: str, review_item: Callable[[], Review]) -> None:
+async def _apply(
+    context: ServiceContext, title: str, review_item: Callable[[], Review], *, is_final: bool
+) -> None:
+    await context.tasks.sleep(0)
     reason = "Concurrent requests keep modifying the item."
     for _ in range(_ROUNDS_MAX):
         try:
@@ -104,7 +141,7 @@ async def _apply(context: ServiceContext, title: str, review_item: Callable[[], 
             reason = str(error)
         else:
             if not review.steps:
-                for difference in review.differences:
+                for difference in review.differences if is_final else ():
                     _logger.warning(
                         "The existing %s differs from its declaration in the settings and was "
                         "left unchanged. %s Update the declaration, or apply the declared values "
@@ -114,6 +151,8 @@ async def _apply(context: ServiceContext, title: str, review_item: Callable[[], 
                     )
                 return
         await catch_up(context)
+    if not is_final:
+        return
     _logger.error(
         "The declared %s could not be fully created. Fix the problem and restart the server. "
         "Cause: %s",

@@ -74,9 +74,9 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
         else:
             put = partial(_add_document, context, bucket, name, document)
             review.steps.append(Step(f"the {name} configuration", put))
-    # A missing grant may have been revoked, so the ACL of an existing bucket is never changed.
+    # A missing grant may have been revoked, so only a changed declaration changes the ACL.
     if declared.acl is not None and _stored_grants(bucket) != set(
-        _with_owner(declared.acl, bucket.owner_id).grants
+        with_owner(declared.acl, bucket.owner_id).grants
     ):
         review.differences.append("The bucket's ACL does not match the declaration.")
     return review
@@ -121,14 +121,6 @@ def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) ->
         block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
         if block is not None and block.block_public_policy:
             return "The bucket's public access block does not allow the declared public policy."
-        wanted = declared.documents.get(PUBLIC_ACCESS_BLOCK)
-        if (
-            block is not None
-            and not block.restrict_public_buckets
-            and wanted is not None
-            and decode_configuration(PublicAccessBlock, wanted).restrict_public_buckets
-        ):
-            return "The public policy is not added until RestrictPublicBuckets is on, as declared."
     return ""
 
 
@@ -145,8 +137,8 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     if uses_aws_defaults:
         defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_default_block(declared))
     if declared.acl is not None and declared.has_grants:
-        _check_grantees(context, declared.acl)
-        defaults[ACL] = encode_configuration(_with_owner(declared.acl, root.canonical_id))
+        check_grantees(context, declared.acl)
+        defaults[ACL] = encode_configuration(with_owner(declared.acl, root.canonical_id))
     if not declared.chooses_acl_mode and (
         context.settings.api.ignore_acls
         or (declared.accepts_anonymous_uploads and not uses_aws_defaults)
@@ -184,13 +176,15 @@ def _stored_grants(bucket: BucketInfo) -> set[Grant]:
     return set(stored_acl(bucket.configurations.get(ACL), bucket.owner_id).grants)
 
 
-def _with_owner(acl: AccessControlList, owner_id: str) -> AccessControlList:
+def with_owner(acl: AccessControlList, owner_id: str) -> AccessControlList:
+    """Adds the full control of the bucket's owner to a declared ACL."""
     return AccessControlList(
         tuple(dict.fromkeys((*acl.grants, *stored_acl(None, owner_id).grants)))
     )
 
 
-def _check_grantees(context: ServiceContext, acl: AccessControlList) -> None:
+def check_grantees(context: ServiceContext, acl: AccessControlList) -> None:
+    """Raises InvalidArgument if an ACL names an account that does not exist."""
     with context.index.snapshot() as snapshot:
         for grant in acl.grants:
             if grant.grantee_id and not is_user(context.settings, snapshot, grant.grantee_id):

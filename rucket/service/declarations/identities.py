@@ -51,8 +51,7 @@ def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPo
         return Review(
             differences=[] if is_equal else ["The policy's content does not match the declaration."]
         )
-    # Regions that create the same policy concurrently must create the same version.
-    nonce = hashlib.sha256(declared.document).hexdigest()[:_NONCE_LENGTH]
+    nonce = first_nonce(declared.document)
     version = PolicyVersion(1, nonce, declared.document, context.clock.wall_ms())
     create = partial(
         iam_records.create_record,
@@ -64,6 +63,11 @@ def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPo
         record_id=_shared_id(context, "ANPA", declared.name),
     )
     return Review([Step("the policy", create)])
+
+
+def first_nonce(document: bytes) -> str:
+    """Returns the nonce of a declared policy's first version, which is the same in all regions."""
+    return hashlib.sha256(document).hexdigest()[:_NONCE_LENGTH]
 
 
 def review_group(context: ServiceContext, root: Requester, declared: DeclaredGroup) -> Review:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.policy.access_control_list import AccessControlList
+    from rucket.service.context import ServiceContext
     from rucket.service.identity.user_administration import NewAccessKey
     from rucket.state.regions.entities import EntityKind
 
@@ -28,6 +29,7 @@ class DeclaredBucket:
         documents: The configurations in their stored form, keyed as in `BucketInfo.configurations`.
         is_public: Whether the declared policy grants access to everyone.
         acl: The grants that a new bucket gets in addition to the owner's full control.
+        is_private: Whether the declaration says that the bucket has no policy.
     """
 
     name: str
@@ -35,6 +37,7 @@ class DeclaredBucket:
     documents: Mapping[str, bytes] = field(default_factory=dict)
     is_public: bool = False
     acl: AccessControlList | None = None
+    is_private: bool = False
 
     @property
     def has_grants(self) -> bool:
@@ -96,13 +99,19 @@ class DeclaredAccount:
 
 @dataclass(frozen=True, slots=True)
 class Declarations:
-    """All declarations in a server's settings."""
+    """All declarations in a server's settings. `revision` is the setting of that name."""
 
     buckets: tuple[DeclaredBucket, ...] = ()
     policies: tuple[DeclaredPolicy, ...] = ()
     groups: tuple[DeclaredGroup, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
     accounts: tuple[DeclaredAccount, ...] = ()
+    revision: int = 0
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is nothing to apply."""
+        return self == Declarations()
 
     def by_name(self) -> DeclaredItems:
         """Returns the declarations in the form that requests are checked against."""
@@ -150,3 +159,9 @@ class Review:
 
     steps: list[Step] = field(default_factory=list)
     differences: list[str] = field(default_factory=list)
+
+
+async def catch_up(context: ServiceContext) -> None:
+    """Waits until the local index contains every write that the cluster has acknowledged."""
+    if context.cluster is not None:
+        await context.cluster.read_barrier()

@@ -6,9 +6,16 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import IAM_VERSION
-from rucket.service.declarations.applying import apply_declarations, catch_up, is_anything_missing
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION, IAM_VERSION
+from rucket.ports.tasks import next_change_poll
+from rucket.service.declarations.applying import (
+    apply_declarations,
+    is_anything_missing,
+    restrict_access,
+)
+from rucket.service.declarations.plan import catch_up
 from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
+from rucket.service.node_versions import await_startup_version
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:
@@ -24,12 +31,8 @@ _REPORT_INTERVAL_S: Final = 30.0
 NEW_CLUSTER_WAIT_S: Final = 60.0
 """How long a new cluster may take to raise its version. After that, it counts as not upgraded."""
 
-UNREACHABLE_WAIT_S: Final = 10.0
-SYNC_WAIT_S: Final = 60.0
-"""How long a node waits for another region before it reports itself as ready.
-
-`UNREACHABLE_WAIT_S` applies if the region is unreachable, and `SYNC_WAIT_S` applies otherwise.
-"""
+REGION_WAIT_S: Final = 60.0
+"""How long a node waits for another region before it logs a warning and polls less often."""
 
 _CONFIRMATIONS: Final = 2
 """Each region is polled twice, because its handshake does not report a full sync immediately."""
@@ -42,20 +45,34 @@ async def apply_at_startup(
     declarations: Declarations,
     regions: Sequence[PeerRegion],
     allow_readiness: Callable[[], None],
+    node: str = "",
 ) -> None:
     """Applies the declarations, and retries until the node can commit.
+
+    If an upgrade is not finalized, the declarations are applied again once they can be recorded.
 
     Args:
         allow_readiness: Called when the declarations have been applied. It is also called if they
             must wait for an upgrade or for another region, because a deployment waits for each node
-            to be ready before it continues.
+            to be ready before it continues. Their restrictions are in force by then.
+        node: The name of this node in its cluster.
     """
     reported_s = context.clock.monotonic_s()
     while True:
         try:
             await _await_version(context, allow_readiness)
-            await _await_regions(context, declarations, regions, allow_readiness)
-            await apply_declarations(context, declarations)
+            is_recorded = context.index.read(cluster_version) >= DECLARED_ACCESS_VERSION
+            if regions:
+                await restrict_access(context, declarations, node)
+                allow_readiness()
+                await _await_regions(context, declarations, regions, node)
+            await apply_declarations(context, declarations, node)
+            _logger.info("Finished applying the declarations.")
+            allow_readiness()
+            if is_recorded:
+                return
+            while context.index.read(cluster_version) < DECLARED_ACCESS_VERSION:
+                await next_change_poll(context.tasks, _SLOW_POLL_INTERVAL_S)
         except OperatingError as error:
             if context.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
                 reported_s = context.clock.monotonic_s()
@@ -65,10 +82,6 @@ async def apply_at_startup(
                     error,
                 )
             await context.tasks.sleep(_POLL_INTERVAL_S)
-        else:
-            _logger.info("Finished applying the declarations.")
-            allow_readiness()
-            return
 
 
 async def _await_version(context: ServiceContext, allow_readiness: Callable[[], None]) -> None:
@@ -78,6 +91,7 @@ async def _await_version(context: ServiceContext, allow_readiness: Callable[[], 
         if context.cluster is None or context.clock.monotonic_s() >= deadline_s:
             break
         await context.tasks.sleep(_POLL_INTERVAL_S)
+    await await_startup_version(context)
     if (version := context.index.read(cluster_version)) >= IAM_VERSION:
         return
     _logger.error(
@@ -96,34 +110,36 @@ async def _await_regions(
     context: ServiceContext,
     declarations: Declarations,
     regions: Sequence[PeerRegion],
-    allow_readiness: Callable[[], None],
+    node: str,
 ) -> None:
     """Waits until all declared items exist, or this region has caught up with all other regions.
 
     Across regions, the last write wins. Recreating a declared item here would therefore undo an
     operator's changes elsewhere, such as the deactivation of a key. For that reason, the wait has
-    no time limit, although the node may report itself as ready after a timeout.
+    no time limit. The node is ready in the meantime.
     """
     started_s, reported_s = context.clock.monotonic_s(), None
     peers = [_RegionProgress(context, region) for region in regions]
     confirmation_count = 0
-    while peers and is_anything_missing(context, declarations):
+    version = context.index.read(cluster_version)
+    while is_anything_missing(context, declarations, node):
+        if version != (version := context.index.read(cluster_version)):
+            await restrict_access(context, declarations, node)  # It can store more limits now.
         awaited = [peer for peer in peers if not await peer.has_delivered()]
         confirmation_count = 0 if awaited else confirmation_count + 1
         if confirmation_count == _CONFIRMATIONS:
             return
         now_s = context.clock.monotonic_s()
         is_due = reported_s is None or now_s - reported_s >= _REPORT_INTERVAL_S
-        overdue = [peer.region.name for peer in awaited if now_s - started_s >= peer.wait_s]
+        overdue = [peer.region.name for peer in awaited if now_s - started_s >= REGION_WAIT_S]
         if overdue and is_due:
             reported_s = now_s
             _logger.warning(
-                "The [declare] section will be applied after this region has caught up with "
-                "these regions: %s. Run `rucket geo status` in each region to check on "
-                "replication.",
+                "The [declare] section will create items and widen access after this region has "
+                "caught up with these regions: %s. Run `rucket geo status` in each region to "
+                "check on replication.",
                 ", ".join(overdue),
             )
-            allow_readiness()
         await context.tasks.sleep(_POLL_INTERVAL_S if reported_s is None else _SLOW_POLL_INTERVAL_S)
 
 
@@ -134,11 +150,6 @@ class _RegionProgress:
         self.region = region
         self._context = context
         self._needed_hlc: int | None = None
-
-    @property
-    def wait_s(self) -> float:
-        """How long to wait for the other region before this node may report itself as ready."""
-        return UNREACHABLE_WAIT_S if self._needed_hlc is None else SYNC_WAIT_S
 
     async def has_delivered(self) -> bool:
         """Returns whether this region has caught up with the other region.

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from rucket.policy.principal_tags import Name
 from rucket.policy.requester import Identity, NamedPolicy
 from rucket.service.authorization.managed_policies import DENY_ALL, MANAGED_POLICIES
+from rucket.state.declarations import chosen_limit
 from rucket.state.iam import kinds
 from rucket.state.iam.holders import Holder, claim_of_user
 from rucket.state.iam.kinds import is_built_in, values_of
@@ -44,7 +45,10 @@ def identity_of_user(
     """
     inline = [NamedPolicy(f"user/{iam.name}/{name}", text) for name, text in iam.policies.items()]
     policy_ids = *iam.managed_policies, *values_of(snapshot, USER_ATTACHMENT, user_id)
-    granted = granted_by(cache, snapshot, policy_ids, values_of(snapshot, MEMBERSHIP, user_id))
+    group_ids = tuple(values_of(snapshot, MEMBERSHIP, user_id))
+    if (limit := chosen_limit(snapshot, user_id)) is not None:
+        inline, policy_ids, group_ids = [], limit.policy_ids, limit.group_ids
+    granted = granted_by(cache, snapshot, policy_ids, group_ids)
     boundary = _boundary(cache, snapshot, USER_BOUNDARY.get(snapshot, user_id))
     requested, claimed_hlc = claim_of_user(snapshot, user_id) or (iam.name, 0)
     name, holder = Name(account_id, "user", iam.name), Holder(user_id, claimed_hlc)
@@ -120,7 +124,8 @@ def _managed_policy(cache: AuthorizationCache, snapshot: Snapshot, policy_id: st
         found, document = find_referenced(snapshot, policy_id), document_of(snapshot, policy_id)
         if found is None or document is None:
             return (NamedPolicy(f"policy/{policy_id}", DENY_ALL),)
-        policies = (NamedPolicy(found.arn, document),)
+        limit = chosen_limit(snapshot, policy_id)
+        policies = (NamedPolicy(found.arn, document if limit is None else limit.document),)
         return _denials_of(policies) if found.is_deleted else policies
 
     return cache.get(snapshot, ("policy", policy_id), find)
@@ -141,6 +146,8 @@ def _group_policies(cache: AuthorizationCache, snapshot: Snapshot, group_id: str
 def _record_policies(
     cache: AuthorizationCache, snapshot: Snapshot, found: ResolvedRecord
 ) -> Policies:
+    if (limit := chosen_limit(snapshot, found.record_id)) is not None:
+        return granted_by(cache, snapshot, limit.policy_ids)
     inline = [
         NamedPolicy(f"{found.type}/{found.name}/{name}", document)
         for name, document in values_of(snapshot, kinds.INLINE_POLICY, found.record_id).items()

@@ -14,8 +14,10 @@ import msgspec
 from rucket.model.access_effect import AccessEffect
 from rucket.model.bucket_settings import BUCKET_SETTINGS
 from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.replication import REPLICATION
 from rucket.policy.access_control_list import stored_acl
+from rucket.state import declarations
 from rucket.state.buckets.kept_keys import KEPT_KEY
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.credentials import service_keys, session_kinds
@@ -43,6 +45,8 @@ _ENTITY_KINDS: Final = {
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
         *(session_kinds.KNOWN_SUBJECT, KEPT_KEY),
         *(user_facts.USER_RATE_LIMITS, user_facts.ACCOUNT_RATE_LIMITS, user_facts.ACCOUNT_QUOTA),
+        *(declarations.DECLARED_VALUE, declarations.DECLARED_BEFORE),
+        *(declarations.DECLARED_BY_NODE, declarations.DECLARED_SECRET),
         SETTING_REQUEST,  # It can only restrict, through the conflict of its setting.
     ),
     AccessEffect.REVOCATION: (
@@ -58,7 +62,7 @@ _ENTITY_KINDS: Final = {
         *(user_facts.INLINE_POLICY, user_facts.ATTACHED_POLICY, user_facts.USER_ATTACHMENT),
         *(user_facts.MEMBERSHIP, kinds.INLINE_POLICY, kinds.ATTACHMENT),
     ),
-    AccessEffect.LIMIT: (user_facts.USER_BOUNDARY, kinds.BOUNDARY),
+    AccessEffect.LIMIT: (user_facts.USER_BOUNDARY, kinds.BOUNDARY, declarations.DECLARED_LIMIT),
     AccessEffect.CONDITION: (
         *(user_facts.PATH, user_facts.USER_NAME, user_facts.USER_TAG),
         *(kinds.NAME, kinds.PATH, kinds.TAG, kinds.TRUST_POLICY, kinds.MAX_SESSION_S),
@@ -178,7 +182,7 @@ def revokes_document(bucket: BucketInfo, name: str) -> bool:
     if name == documents.PUBLIC_ACCESS_BLOCK:
         block = documents.find_configuration(bucket, name, documents.PublicAccessBlock)
         return block is not None and block.ignore_public_acls and block.restrict_public_buckets
-    return False
+    return name == DECLARED_LIMITS and document is not None
 
 
 def may_document_overtake(bucket: BucketInfo, name: str) -> bool:

@@ -1,6 +1,7 @@
 """Shows identities as another region's clients asked for them in disputed requests. No I/O.
 
-See `rucket.state.grants.setting_conflicts`.
+See `rucket.state.grants.setting_conflicts`. A declaration that differs from the stored permissions
+is such a request too (`rucket.state.declarations`).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import msgspec
 from typing_extensions import override
 
 from rucket.ports.index import Snapshot, Table
+from rucket.state.declarations import DECLARED_LIMIT, values_by_owner
 from rucket.state.grants.setting_conflicts import setting_conflicts
 from rucket.state.regions.entities import ENTITY, entity_row_key
 from rucket.state.regions.setting_requests import BUCKET_SETTING
@@ -24,11 +26,18 @@ Choice = frozenset[tuple[bytes, bytes | None]]
 
 def disputed_values(snapshot: Snapshot) -> dict[bytes, list[bytes | None]]:
     """Returns the other values that apply to each disputed entity, by row key."""
-    return {
+    declared: dict[bytes, list[bytes | None]] = {
+        entity_row_key(DECLARED_LIMIT.key(owner_id)): [
+            DECLARED_LIMIT.codec.encode(msgspec.structs.replace(limit, is_chosen=True))
+        ]
+        for owner_id, limit in values_by_owner(snapshot, DECLARED_LIMIT).items()
+    }
+    requested = {
         entity_row_key(setting.entity_key): [each.value for each in conflict.disputed]
         for setting, conflict in setting_conflicts(snapshot).items()
         if setting.kind != BUCKET_SETTING and conflict.disputed
     }
+    return requested | declared
 
 
 class DisputedRows(Snapshot):

@@ -14,6 +14,7 @@ from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.credentials.session_kinds import SESSION_KEY
+from rucket.state.declarations import DECLARED_SECRET
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.entities import find_entity, put_entity
 from rucket.state.rows import ACCESS_KEY, find_access_key
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.state.regions.entities import EntityKind
 
 SEALED_KINDS: Final[dict[int, EntityKind[Any]]] = {
-    kind.number: kind for kind in (SESSION_KEY, SERVICE_KEY)
+    kind.number: kind for kind in (SESSION_KEY, SERVICE_KEY, DECLARED_SECRET)
 }
 """The entity kinds whose field `secret` is encrypted with the sealing key."""
 

@@ -26,6 +26,7 @@ from rucket.state.commands import MergeEntities, PutEntities
 from rucket.state.credentials.key_uses import KeyUse
 from rucket.state.credentials.service_keys import ServiceKeyRecord
 from rucket.state.credentials.session_kinds import SessionKey
+from rucket.state.declarations import DeclaredLimit, DeclaredSecret, DeclaredValue
 from rucket.state.entity_kinds import KINDS, without_repeated_grants
 from rucket.state.iam.kinds import (
     DEFAULT_VERSION,
@@ -122,6 +123,11 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (120, "user-rate-limits"): RateLimits(1, 2, 3, 4),
     (121, "account-rate-limits"): RateLimits(write_bytes_per_s=7),
     (122, "account-quota"): BucketQuota(7, 8),
+    (130, "declared-value"): DeclaredValue("digest", b"{}", None, 7, is_held=True),
+    (131, "declared-before"): True,
+    (132, "declared-by-node"): {"user/app": "digest"},
+    (133, "declared-secret"): DeclaredSecret(wrap_key(bytes(32), SETTINGS.sealing_key)),
+    (134, "declared-limit"): DeclaredLimit((_BUILT_IN,)),
     (999, "membership"): Membership("admin"),
 }
 """A value of each kind. The numbers are on disk, so an entry must never change."""

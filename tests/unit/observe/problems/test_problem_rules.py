@@ -95,6 +95,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "NotificationsRefused": [("notification_refused_total", 0, 1)],
     "DevicesUnprotected": [("storage_unprotected_devices", 0, 4)],
     "RoleTrustsAnyRepository": [("role_trusts_any_repository", 0, 1)],
+    "DeclarationNotInForce": [("declaration_not_in_force", 0, 1)],
     "GrantNamesNobody": [("grant_names_nobody", 0, 1)],
     "AuditRecordsDropped": [("audit_records_dropped_total", 0, 1)],
     "AuditChangesWait": [("audit_oldest_change_age_seconds", 600, 601)],

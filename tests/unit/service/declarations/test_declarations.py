@@ -66,7 +66,7 @@ groups = ["limited"]
 """
 _APP = replace(ALICE, access_key_id="app", secret_access_key=_SECRET)
 _ROOT_KEY = ROOT.access_key_id, ROOT.secret_access_key
-_COMMAND_COUNT = 6
+_COMMAND_COUNT = 7
 
 
 def _declared(text: str = _TEXT) -> Declarations:
@@ -209,7 +209,7 @@ async def test_regions_that_start_together_converge_without_duplicates(sites: Si
     assert len(user_ids) == 2
 
 
-async def test_changes_by_an_operator_are_kept_and_reported(
+async def test_a_key_that_an_operator_has_deactivated_stays_inactive(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
     gateway = (await sites.add()).gateway
@@ -218,21 +218,12 @@ async def test_changes_by_an_operator_are_kept_and_reported(
         UserName="app", AccessKeyId="app", Status="Inactive"
     )
     commits = _Interrupted(gateway)
-    changed = _TEXT.replace('"read"', '"public"').replace(_SECRET, "a-new-secret")
 
-    await apply_declarations(commits.gateway, _declared(changed.replace("Deny", "Allow")))
-    await apply_declarations(commits.gateway, Declarations())
+    await apply_declarations(commits.gateway, _declared())
 
     assert commits.count == 0
     assert find_credentials(gateway, "app") is None
-    for text in (
-        "policy configuration does not match",
-        "content does not match",
-        "different secret",
-        "deactivated",
-    ):
-        assert text in caplog.text
-    assert "a-new-secret" not in caplog.text
+    assert "deactivated" in caplog.text
 
 
 async def test_an_undeclared_policy_cannot_take_the_place_of_a_built_in_policy(
@@ -280,11 +271,14 @@ async def test_a_user_with_two_keys_is_reported_and_does_not_block_the_start(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
     gateway = (await sites.add()).gateway
-    for key in ("first", "second", "third"):
-        text = f'declare.users = [{{name = "app", access_key = "{key}", secret_key = "{_SECRET}"}}]'
-        await apply_declarations(gateway, _declared(text))
+    iam = Iam(gateway, *_ROOT_KEY)
+    await iam.CreateUser(UserName="app")
+    keys = [(await iam.CreateAccessKey(UserName="app"))["AccessKey"] for _ in range(2)]
 
-    assert find_credentials(gateway, "first")
+    text = f'declare.users = [{{name = "app", access_key = "third", secret_key = "{_SECRET}"}}]'
+    await apply_declarations(gateway, _declared(text))
+
+    assert all(find_credentials(gateway, each["AccessKeyId"]) for each in keys)
     assert not find_credentials(gateway, "third")
     assert "AccessKeysPerUser" in caplog.text
 
@@ -317,7 +311,7 @@ class _Peer:
         self.has_kept_waiting = asyncio.Event()
 
     def handshake(self, _: str) -> RegionHandshake:
-        self._clock.now_ms += round(startup.SYNC_WAIT_S * 1000)
+        self._clock.now_ms += round(startup.REGION_WAIT_S * 1000)
         self._count += 1
         if self._count == 5:
             self._loop.call_soon_threadsafe(self.has_kept_waiting.set)
@@ -483,7 +477,7 @@ def test_invalid_websites_and_access_settings_are_rejected(setting, reason):
         _declared(f'declare.buckets = [{{name = "site", {setting}}}]')
 
 
-async def test_a_public_policy_is_not_added_without_its_declared_restriction(sites, caplog):
+async def test_a_public_policy_is_not_added_without_its_declared_restriction(sites):
     gateway = (await sites.add()).gateway
     for settings in (
         "public_access_block.BlockPublicAcls = true",
@@ -493,7 +487,6 @@ async def test_a_public_policy_is_not_added_without_its_declared_restriction(sit
         await apply_declarations(gateway, declared)
 
     assert await _status(gateway, None, "GET", "/site") == 403
-    assert "RestrictPublicBuckets" in caplog.text
 
 
 async def test_a_declared_policy_does_not_slip_past_a_concurrent_block(sites, monkeypatch, caplog):

@@ -2,18 +2,20 @@
 
 from rucket.model.buckets.quotas import BucketQuota
 from rucket.model.buckets.rate_limits import RateLimits
-from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION, GUARANTEES_VERSION
 from rucket.service.identity import iam as iam_users
 from rucket.service.identity import service_keys, user_administration
 from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_requester
 from rucket.service.sessions.revocation import revoke_user
+from rucket.state import declarations
 from rucket.state.buckets.kept_keys import KEPT_KEY
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
 from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, SESSION_KEY, SessionKey
+from rucket.state.declarations import DeclaredLimit, DeclaredSecret, DeclaredValue
 from rucket.state.iam.kinds import GROUP_DISABLED
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.rows import find_user
@@ -134,4 +136,13 @@ async def _write_entity(site, chance):
             writes.append(USER_RATE_LIMITS.write(team.canonical_id, limits))
             writes.append(ACCOUNT_RATE_LIMITS.write(team.canonical_id, limits))
             writes.append(ACCOUNT_QUOTA.write(team.canonical_id, limits and BucketQuota(7)))
+    if cluster_version(site.index) >= DECLARED_ACCESS_VERSION:
+        fingerprint = chance.choice("ab")
+        writes += [
+            declarations.DECLARED_VALUE.write("item", DeclaredValue(fingerprint, b"", None)),
+            declarations.DECLARED_BEFORE.write("item", value=True, name=fingerprint),
+            declarations.DECLARED_BY_NODE.write("eu/", {"item": fingerprint}),
+            declarations.DECLARED_SECRET.write("token", DeclaredSecret(secret)),
+            declarations.DECLARED_LIMIT.write("id", DeclaredLimit()),
+        ]
     await site.commit(PutEntities, tuple(writes), dependencies={} if is_recorded else None)

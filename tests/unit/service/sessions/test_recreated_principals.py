@@ -120,7 +120,8 @@ def test_a_restart_does_not_give_a_declared_grant_to_a_successor(store, caplog):
         document = grant(arn_of(store, "user/ann"), bucket=bucket).encode()
         declared = DeclaredBucket(bucket, documents={"policy": document})
         declarations = Declarations((declared,), users=(DeclaredUser("ann"),))
-        store.runner.run(apply_declarations(store.gateway, declarations))
+        # Each bucket has its own node, because a node revokes what it no longer declares.
+        store.runner.run(apply_declarations(store.gateway, declarations, node=bucket))
         store.root.request("PUT", f"/{bucket}/a", b"x")
         key = store.root.do("CreateAccessKey", UserName="ann")
         ann = Caller(store, key["AccessKeyId"], key["SecretAccessKey"])

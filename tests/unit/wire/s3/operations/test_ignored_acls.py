@@ -5,9 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.config.bucket_documents import anonymous_policy, json_bytes
+from rucket.config.bucket_documents import json_bytes
 from rucket.service.context import ApiBehavior
 from rucket.service.declarations.acl_warnings import warn_about_enabled_acls
+from rucket.service.declarations.anonymous import anonymous_policy
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
 from tests.unit.fakes import BOB, ROOT

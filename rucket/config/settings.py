@@ -402,7 +402,7 @@ class UserSettings(Section):
         secret_key: secret key, with up to 128 printable ASCII characters and no leading or trailing
             space. A secret with fewer than 8 characters is weak (see `auth.allow_weak_keys`).
         canonical_id: canonical ID for ACLs, as 64 hexadecimal digits. Default: derived from the
-            name.
+            name. It is required if an earlier user with this name was removed.
         display_name: display name in S3 responses. Default: the user name.
         email: email address, which must be unique among users.
     """
@@ -423,6 +423,7 @@ class UserSettings(Section):
             email=self.email,
             access_key_id=self.access_key,
             secret_access_key=self.secret_key.get_secret_value(),
+            has_derived_id=not self.canonical_id,
         )
 
 

@@ -47,6 +47,7 @@ class ConfiguredUser:
 
     Attributes:
         is_local_only: Whether the key works only for direct requests from loopback.
+        has_derived_id: Whether the canonical ID follows from the name, which a later user may have.
     """
 
     name: str
@@ -57,6 +58,7 @@ class ConfiguredUser:
     secret_access_key: str = field(repr=False)
     is_root: bool = False
     is_local_only: bool = False
+    has_derived_id: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -10,6 +10,7 @@ from typing_extensions import override
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.model.feature_versions import SHARED_SETTINGS_VERSION
 from rucket.ports.commits import Commits
+from rucket.service.identity.namesakes import find_namesakes, has_unrecorded_removal
 from rucket.service.key_evidence import is_sealing_key_disproved
 from rucket.service.node_versions import await_startup_version
 from rucket.service.settings_standing import public_name, standing_of, unavailable_setting
@@ -22,18 +23,21 @@ from rucket.state.commands import (
     PutEntities,
     ResealSecrets,
 )
-from rucket.state.keys.shared_settings import SEALING_KEY, kms_setting
+from rucket.state.keys.shared_settings import SEALING_KEY, kms_setting, user_setting
 from rucket.state.rules.resealing import SEALED_KINDS
 
 if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.ports.index import IndexReader, RecordingReader, Snapshot
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ConfiguredUser, ServiceContext
     from rucket.service.settings_standing import Standing
 
 _POLL_S: Final = 0.1
 _POLLS_MAX: Final = 30
 """The nodes of a new cluster need a moment to declare their keys."""
+
+_RECORDING_MS_MAX: Final = 10_000
+"""A server whose disk is full cannot record a removal, and must still become ready."""
 
 
 class WrongSealingKeyError(OperatingError):
@@ -54,6 +58,7 @@ class SettingsGuard:
         # A server that has the only file declares no sealing key, and tries the key itself.
         self._doubts_sealing_key = SEALING_KEY not in context.settings.shared_values
         self._disproved_epoch: int | None = None
+        self._doubts_users = any(user.has_derived_id for user in context.settings.users)
 
     def standing(self, index: IndexReader | RecordingReader | None = None) -> Standing:
         """Returns the node's standing. `index` replaces the context's index."""
@@ -66,12 +71,40 @@ class SettingsGuard:
         """Returns the settings because of which the node must not serve."""
         if self.has_wrong_local_sealing_key():
             return (SEALING_KEY,)
+        if self._doubts_users and (namesakes := self.namesakes(index)):
+            return tuple(namesakes)
         if not self._context.settings.shared_values:
             return ()
         standing = self.standing(index)
         if not standing.wrong_keys and not standing.outvoted:
             return ()
         return standing.contradictions(self._context.clock.wall_ms())
+
+    def namesakes(
+        self, index: IndexReader | RecordingReader | None = None
+    ) -> dict[str, ConfiguredUser]:
+        """Returns the users who would inherit an account, by the setting that they lack."""
+        if not self._doubts_users:
+            return {}
+        found = (index or self._context.index).read(self._read_namesakes)
+        if not found and self._context.cluster is None:
+            self._doubts_users = False  # Only a node's index can lag behind a removal.
+        return found
+
+    def _read_namesakes(self, snapshot: Snapshot) -> dict[str, ConfiguredUser]:
+        return self._context.identities.get(snapshot, "namesakes", self._find_namesakes)
+
+    def _find_namesakes(self, snapshot: Snapshot) -> dict[str, ConfiguredUser]:
+        users = find_namesakes(self._context.settings, snapshot)
+        return {user_setting(user.name, "canonical_id"): user for user in users}
+
+    def _awaits_removal_record(self) -> bool:
+        """A single server that stops as soon as it is ready must have recorded a removed user."""
+        context, settings = self._context, self._context.settings
+        age_ms = context.clock.wall_ms() - settings.started_at_ms
+        if context.cluster is not None or not 0 <= age_ms < _RECORDING_MS_MAX:
+            return False
+        return context.index.read(lambda snapshot: has_unrecorded_removal(settings, snapshot))
 
     def has_wrong_local_sealing_key(self) -> bool:
         """Returns whether a sealing key that is not declared decrypts none of the stored keys."""
@@ -96,7 +129,7 @@ class SettingsGuard:
 
     def allows_restart_of_next_node(self) -> bool:
         """Returns False while a changed setting is not declared yet, or if a key is wrong."""
-        if self.has_wrong_local_sealing_key():
+        if self.has_wrong_local_sealing_key() or self.namesakes() or self._awaits_removal_record():
             return False
         standing = self.standing()
         if standing.is_declared or not standing.differing:

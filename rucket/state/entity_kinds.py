@@ -34,6 +34,7 @@ from rucket.state.credentials.key_uses import KEY_USE, KeyUseView
 from rucket.state.credentials.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
 from rucket.state.credentials.session_kinds import SESSION_KINDS
 from rucket.state.declarations import DECLARATION_KINDS
+from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT
 from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.iam.record_view import RecordView
@@ -90,6 +91,7 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
     LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
     SETTING_REQUEST.number: SETTING_REQUEST,
     FORMER_HOLDER.number: FORMER_HOLDER,
+    CONFIGURED_ACCOUNT.number: CONFIGURED_ACCOUNT,
     KEPT_KEY.number: KEPT_KEY,
 }
 """All entity kinds, by number."""

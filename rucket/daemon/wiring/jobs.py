@@ -29,6 +29,7 @@ from rucket.daemon.wiring.storage_jobs import (
 )
 from rucket.datadir.run_files import missed_deletions_file
 from rucket.devices.node_devices import DeviceWatch, find_drained
+from rucket.jobs.configured_accounts import record_configured_accounts
 from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
@@ -313,6 +314,7 @@ def _local_monitors(
     return [
         ("master-keys", build_master_key_watch(ports, guard).run),
         ("legacy-grants", partial(watch_legacy_grants, context)),
+        ("configured-accounts", partial(record_configured_accounts, context)),
         ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), should_measure)),
         *(
             ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.ports.monitoring import Problem, Runbook, Severity
+from rucket.service.identity.namesakes import describe_namesake
 from rucket.service.settings_guard import guard_of
 from rucket.service.settings_standing import CHANGE_S_MAX
 from rucket.state.keys.shared_settings import SEALING_KEY, encrypts_data
@@ -23,6 +24,10 @@ _RUNBOOK: Final = Runbook(
     ),
     "docs/guides/cluster.md#changing-shared-settings",
 )
+_NAMESAKE_RUNBOOK: Final = Runbook(
+    ("Give the user a `canonical_id` or another name in the settings of every node, and restart.",),
+    "docs/guides/permissions.md#reusing-the-name-of-a-configured-user",
+)
 _PLAIN_VALUES: Final = ("audit", "cluster.", "server.", "storage.encryption.enabled")
 
 
@@ -34,7 +39,7 @@ def settings_problems(context: ServiceContext) -> tuple[Problem, ...]:
     if standing.is_declared and len(standing.stored.by_node) * 2 > standing.stored.node_count:
         names.update(standing.differing)
     disproved = {*standing.disproved, *[SEALING_KEY] * guard.has_wrong_local_sealing_key()}
-    node = context.settings.node_name
+    namesakes, node = guard.namesakes(), context.settings.node_name
     subject = f"Node {node}" if node else "This server"
     problems = []
     for name in sorted(names):
@@ -43,11 +48,12 @@ def settings_problems(context: ServiceContext) -> tuple[Problem, ...]:
             summary = f"{subject} does not serve, because its {name} differs from the store"
         else:
             summary = f"{subject} has a value of {name} that is not in force"
-        description = (
-            _describe_disproof(context, name)
-            if name in disproved
-            else _describe_difference(context, standing, name, is_refused=is_refused)
-        )
+        if name in namesakes:
+            description = describe_namesake(namesakes[name])
+        elif name in disproved:
+            description = _describe_disproof(context, name)
+        else:
+            description = _describe_difference(context, standing, name, is_refused=is_refused)
         problems.append(
             Problem(
                 name=SETTINGS_DIFFER,
@@ -57,7 +63,7 @@ def settings_problems(context: ServiceContext) -> tuple[Problem, ...]:
                 description=description,
                 node=node,
                 since_ms=None,
-                runbook=_RUNBOOK,
+                runbook=_NAMESAKE_RUNBOOK if name in namesakes else _RUNBOOK,
             )
         )
     return tuple(problems)

@@ -16,6 +16,7 @@ from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
 from rucket.state.command_properties import properties_of
 from rucket.state.entity_kinds import KINDS
+from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT
 from rucket.state.iam.kinds import IamRecord
 from rucket.state.job_controls import JOBS_STREAM
 
@@ -160,7 +161,8 @@ def _is_change(command: Record) -> bool:
 
 def _is_housekeeping(command: Record) -> bool:
     if isinstance(command, commands.PutEntities):
-        return not any(KINDS[write.key.kind].affects_authorization for write in command.writes)
+        kinds = {KINDS[write.key.kind] for write in command.writes} - {CONFIGURED_ACCOUNT}
+        return not any(kind.affects_authorization for kind in kinds)
     return isinstance(command, _HOUSEKEEPING)
 
 

@@ -24,6 +24,7 @@ from rucket.state.credentials import service_keys, session_kinds
 from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
+from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT
 from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.regions.entities import find_entity, is_denial
 from rucket.state.regions.setting_requests import SETTING_REQUEST
@@ -43,7 +44,7 @@ _ENTITY_KINDS: Final = {
         *(_PROPERTIES["name"], _PROPERTIES["description"], service_keys.OWNED_KEY, KEY_USE),
         # A session gets its permissions from other entities, and a bucket from its own row.
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
-        *(session_kinds.KNOWN_SUBJECT, KEPT_KEY),
+        *(session_kinds.KNOWN_SUBJECT, KEPT_KEY, CONFIGURED_ACCOUNT),
         *(user_facts.USER_RATE_LIMITS, user_facts.ACCOUNT_RATE_LIMITS, user_facts.ACCOUNT_QUOTA),
         *(declarations.DECLARED_VALUE, declarations.DECLARED_BEFORE),
         *(declarations.DECLARED_BY_NODE, declarations.DECLARED_SECRET),

@@ -28,6 +28,7 @@ from rucket.state.credentials.service_keys import ServiceKeyRecord
 from rucket.state.credentials.session_kinds import SessionKey
 from rucket.state.declarations import DeclaredLimit, DeclaredSecret, DeclaredValue
 from rucket.state.entity_kinds import KINDS, without_repeated_grants
+from rucket.state.iam.configured_accounts import ConfiguredAccount
 from rucket.state.iam.kinds import (
     DEFAULT_VERSION,
     POLICY_VERSION,
@@ -120,6 +121,7 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (111, "former-name-holder"): True,
     (112, "known-subject"): True,
     (113, "kept-key"): 7,
+    (114, "configured-account"): ConfiguredAccount(b"fingerprint", is_removed=True),
     (120, "user-rate-limits"): RateLimits(1, 2, 3, 4),
     (121, "account-rate-limits"): RateLimits(write_bytes_per_s=7),
     (122, "account-quota"): BucketQuota(7, 8),

@@ -16,7 +16,9 @@ from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
 from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, SESSION_KEY, SessionKey
 from rucket.state.declarations import DeclaredLimit, DeclaredSecret, DeclaredValue
+from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredAccount
 from rucket.state.iam.kinds import GROUP_DISABLED
+from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.rows import find_user
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
@@ -145,4 +147,7 @@ async def _write_entity(site, chance):
             declarations.DECLARED_SECRET.write("token", DeclaredSecret(secret)),
             declarations.DECLARED_LIMIT.write("id", DeclaredLimit()),
         ]
+    if cluster_version(site.index) >= CONFIGURED_ACCOUNT.since_version:
+        writes.append(CONFIGURED_ACCOUNT.write("id", ConfiguredAccount(b"fingerprint"), "eu"))
+        writes.append(FORMER_HOLDER.write("name", value=True, name="id"))
     await site.commit(PutEntities, tuple(writes), dependencies={} if is_recorded else None)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import os
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.config.root_key import with_existing_secret, with_generated_secret
 from rucket.config.section import INITIAL_SECRET
 from rucket.datadir.local_servers import LocalServer, publish_server
 from rucket.datadir.root_secret import discard_root_secret, ensure_root_secret, root_secret_path
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, DeviceError
 from rucket.runtime.system import SystemRandom
 
 if TYPE_CHECKING:
@@ -35,7 +35,8 @@ def check_root_key(settings: Settings) -> None:
             f"{_ADVICE} in all regions. Use the result of `openssl rand -hex 20`, or keep a "
             "generated key that `rucket credentials` prints"
         )
-    with_existing_secret(settings)
+    with suppress(DeviceError, OSError):  # The checks of the data directory have better advice.
+        with_existing_secret(settings)
     if not settings.cluster.is_enabled:
         return
     if settings.cluster.active_secrets != (INITIAL_SECRET,):

@@ -87,6 +87,14 @@ def test_its_bytecode_is_used(rucket: RucketContainer) -> None:
     assert _output(rucket, "python3", "-c", program).strip() == "[]"
 
 
+def test_short_credentials_work_after_an_explicit_choice(image: str) -> None:
+    settings = {**_ONE_WORKER, "auth": {"allow_weak_keys": True}}
+    with RucketContainer(
+        image, access_key_id="test", secret_access_key="test", settings=settings
+    ) as container:
+        assert container.get_client().list_buckets()["Buckets"] == []
+
+
 def test_published_credentials_are_refused(image: str) -> None:
     """It listens to everybody, so it doesn't start with what everybody knows, and says so."""
     with pytest.raises(NodeStartFailed) as failed:

@@ -16,8 +16,6 @@ from rucket_platform.topology.iam_model import (
 from rucket_platform.topology.model import (
     BUCKET_SETTINGS,
     DATA_DIRECTORY,
-    DEFAULT_ACCESS_KEY_ID,
-    DEFAULT_SECRET_ACCESS_KEY,
     MEMBER_COUNT_MIN,
     SECRET_SETTINGS,
     Backup,
@@ -44,8 +42,6 @@ from rucket_platform.topology.validation import validate
 __all__ = [
     "BUCKET_SETTINGS",
     "DATA_DIRECTORY",
-    "DEFAULT_ACCESS_KEY_ID",
-    "DEFAULT_SECRET_ACCESS_KEY",
     "IAM_PATH",
     "MEMBER_COUNT_MIN",
     "OWNER_TAG",

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 SettingValue: TypeAlias = str | int | float | bool | list[str] | list[dict[str, Any]]
 """A value in the server's `rucket.toml`."""
 
-DEFAULT_ACCESS_KEY_ID = "rucket"
-DEFAULT_SECRET_ACCESS_KEY = "rucket123"
+_STRONG_SECRET_LENGTH_MIN = 8
+_PUBLISHED_SECRETS = ("minioadmin", "rucket123")
 
 MEMBER_COUNT_MIN = 3
 """The smallest cluster that survives the loss of a node."""
@@ -160,12 +160,10 @@ class Credentials:
     secret_access_key: str = field(repr=False)
 
     @property
-    def are_default(self) -> bool:
-        """Whether the access key ID or the secret key is the documented default."""
-        return (
-            self.access_key_id == DEFAULT_ACCESS_KEY_ID
-            or self.secret_access_key == DEFAULT_SECRET_ACCESS_KEY
-        )
+    def are_weak(self) -> bool:
+        """Whether the secret is short or publicly known, by the server's own definition."""
+        secret = self.secret_access_key
+        return len(secret) < _STRONG_SECRET_LENGTH_MIN or secret in _PUBLISHED_SECRETS
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,11 +134,11 @@ def _check_devices(node: Node, path: str) -> None:
 def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -> None:
     if not credentials.access_key_id or not credentials.secret_access_key:
         raise TopologyError(path, "access_key_id and secret_access_key must not be empty")
-    if credentials.are_default and not loopback:
+    if credentials.are_weak and not loopback:
         raise TopologyError(
             path,
-            "the default credentials are allowed only if the nodes listen on a loopback address. "
-            "Omit `credentials` to generate random credentials.",
+            "a short or publicly known secret is allowed only if the nodes listen on a loopback "
+            "address. Omit `credentials` to generate random credentials.",
         )
 
 

@@ -29,12 +29,12 @@ def check_containers(topology: Topology) -> None:
     """Reject settings that are not supported for nodes in containers."""
     for position, region in enumerate(topology.regions):
         path = f"regions[{position}]"
-        if region.credentials is not None and region.credentials.are_default:
+        if region.credentials is not None and region.credentials.are_weak:
             raise TopologyError(
                 f"{path}.credentials",
-                "the default credentials cannot be used with containers, because remote clients "
-                "could use them too. Remove the `credentials` field, and Rucket will generate "
-                "random credentials.",
+                "a short or publicly known secret cannot be used with containers, because remote "
+                "clients could use it too. Remove the `credentials` field, and Rucket will "
+                "generate random credentials.",
             )
         for number, node in enumerate(region.nodes):
             if node.host is None and node.devices != (Device(node.devices[0].path),):
@@ -73,9 +73,11 @@ def check_kubernetes(topology: Topology) -> None:
         if pods is None:
             continue
         check_name(pods.namespace, f"{path}.kubernetes.namespace")
-        if region.credentials is not None and region.credentials.are_default:
+        if region.credentials is not None and region.credentials.are_weak:
             raise TopologyError(
-                f"{path}.credentials", "the default credentials are not allowed in Kubernetes"
+                f"{path}.credentials",
+                "a short or publicly known secret is not allowed in Kubernetes. Omit `credentials` "
+                "to generate random credentials.",
             )
         if topology.replicate:
             _check_region_address(pods.region_address, f"{path}.kubernetes.region_address")

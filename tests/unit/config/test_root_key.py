@@ -17,8 +17,10 @@ from rucket.datadir.machine_records import (
 )
 from rucket.datadir.root_secret import root_secret_path
 from rucket.model import layout
+from rucket.model.encoding.client_address import is_direct_from_loopback
 from rucket.model.errors import ConfigurationError, DataDirectoryError
-from rucket.validation.weak_secrets import PUBLISHED_SECRETS
+from rucket.validation.weak_secrets import PUBLISHED_SECRETS, is_weak_secret
+from rucket_platform.topology import Credentials
 
 PEERS = [f"n{number}=127.0.0.1:{7000 + 2 * number}" for number in (1, 2, 3)]
 CLUSTER = {"node_id": "n1", "peers": PEERS, "secret": "s" * 32}
@@ -128,3 +130,16 @@ def test_minios_published_password_is_local_without_a_choice(tmp_path, monkeypat
     assert is_local_only()
     monkeypatch.setenv("RUCKET__AUTH__ALLOW_WEAK_KEYS", "true")
     assert not is_local_only()
+
+
+@pytest.mark.parametrize("secret", [*PUBLISHED_SECRETS, "seven77", "eight888"])
+def test_stacks_and_servers_agree_on_weak_secrets(secret):
+    assert Credentials("rucket", secret).are_weak == is_weak_secret(secret)
+
+
+def test_only_a_loopback_address_counts_as_local():
+    local = "127.0.0.1:1", "127.3.2.1:1", "::1:1", "::ffff:127.0.0.1:1"
+    remote = "", ":0", "172.17.0.1:1", "2001:db8::1:1"
+
+    assert all(is_direct_from_loopback(each, ["host"]) for each in local)
+    assert not any(is_direct_from_loopback(each, ["host"]) for each in remote)

@@ -42,8 +42,8 @@ from rucket_platform.substrates.substrate import (
     Substrate,
 )
 from rucket_platform.topology import (
-    DEFAULT_ACCESS_KEY_ID,
     SECRET_SETTINGS,
+    Credentials,
     DataRemoval,
     is_loopback,
 )
@@ -93,10 +93,12 @@ class NodeKind(ResourceKind):
                 errors[key] = "the value must be an absolute path"
         if not is_unknown(inputs["data"]) and inputs["data"] not in tuple(DataRemoval):
             errors["data"] = "the value must be `keep` or `delete`"
-        if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and not is_loopback(inputs["bind"]):
-            errors["access_key_id"] = "the default credentials are allowed on loopback only"
-        if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and inputs.get("image") is not None:
-            errors["access_key_id"] = "the default credentials are not allowed in containers"
+        secret = inputs["secret_access_key"]
+        is_weak = not is_unknown(secret) and Credentials("", secret).are_weak
+        if is_weak and (inputs.get("image") is not None or not is_loopback(inputs["bind"])):
+            errors["secret_access_key"] = (
+                "a short or publicly known secret is allowed only for a process on loopback"
+            )
         return errors
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:

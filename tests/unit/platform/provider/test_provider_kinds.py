@@ -103,8 +103,8 @@ def test_a_restart_makes_the_pid_unknown_and_a_quiet_change_does_not() -> None:
     [
         ({"directory": "relative"}, "directory"),
         ({"data": "burn"}, "data"),
-        ({"bind": "0.0.0.0", "access_key_id": "rucket"}, "access_key_id"),
-        ({"image": "rucket:1", "access_key_id": "rucket"}, "access_key_id"),
+        ({"bind": "0.0.0.0", "secret_access_key": "rucket123"}, "secret_access_key"),
+        ({"image": "rucket:1", "secret_access_key": "test"}, "secret_access_key"),
         ({"colour": "red"}, "colour"),
         ({"port": None}, "port"),
     ],

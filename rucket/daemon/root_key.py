@@ -37,15 +37,15 @@ def check_root_key(settings: Settings) -> None:
         )
     with suppress(DeviceError, OSError):  # The checks of the data directory have better advice.
         with_existing_secret(settings)
-    if not settings.cluster.is_enabled:
-        return
-    if settings.cluster.active_secrets != (INITIAL_SECRET,):
+    is_derived = settings.cluster.is_enabled or settings.is_one_machine
+    if is_derived and settings.cluster.active_secrets != (INITIAL_SECRET,):
         raise ConfigurationError(
             "auth.secret_key is not set, so the root key would still be derived from the secret "
             f"that cluster.active_secrets replaces. {_ADVICE} on all nodes, such as the result "
             "of `openssl rand -hex 20`"
         )
-    if os.path.lexists(path := root_secret_path(settings.storage.data_dir)):
+    path = root_secret_path(settings.storage.data_dir)
+    if settings.cluster.is_enabled and os.path.lexists(path):
         raise ConfigurationError(
             "this node generated its root key as a single server, and the other nodes do not have "
             f"that key. {_ADVICE} on all nodes, such as the content of {path}. Alternatively, "

@@ -76,10 +76,13 @@ def test_the_nodes_of_a_cluster_have_the_same_key(tmp_path):
 
 def test_a_key_that_cannot_be_shared_is_refused(tmp_path):
     regions = ["us-east-1=127.0.0.1:7100", "eu-west-1=127.0.0.1:7102"]
+    rotation = {"active_secrets": ["initial", "n" * 32]}
+    machine = {"disks": [str(tmp_path / name) for name in "abc"]}
     prepare_root_key(_load(tmp_path / "former"))
     for name, sections, advice in (
         ("new", {"geo": {"regions": regions, "secret": "g" * 32}}, "in all regions"),
-        ("new", {"cluster": CLUSTER | {"active_secrets": ["initial", "n" * 32]}}, "on all nodes"),
+        ("new", {"cluster": CLUSTER | rotation}, "active_secrets replaces"),
+        ("new", {"cluster": rotation, "machine": machine}, "active_secrets replaces"),
         ("former", {"cluster": CLUSTER}, "root.secret"),
     ):
         with pytest.raises(ConfigurationError, match=advice):

@@ -75,6 +75,7 @@ _IMAGE_DEFAULTS: Final = {
 """The variables that MinIO's image sets. They have no effect unless their files exist."""
 
 _PASSWORD_LENGTH_MIN: Final = 8
+_MINIO_DEFAULT: Final = "minioadmin"
 _CLEANUP_INTERVAL_S_MAX: Final = 3600
 _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
@@ -676,17 +677,14 @@ def _with_credentials(
         raise ConfigurationError(
             "a user in auth.users has the same access key as the root user. Choose another key"
         )
-    if password in PUBLISHED_SECRETS and not auth.allow_weak_keys:
-        advice = "Choose another password, or set RUCKET__AUTH__ALLOW_WEAK_KEYS=true"
-        if settings.unrecognized_proxy_url:
-            raise ConfigurationError(
-                "the root password is a publicly known default, and the server has a public URL. "
-                + advice
-            )
+    if password in PUBLISHED_SECRETS:
         warnings.append(
-            "The root password is a publicly known default, so it works only for direct requests "
-            f"from loopback, and not through the published port of a container. {advice}."
+            "The root password is a publicly known default. Change it before other people can "
+            "reach this server."
         )
+    # `rucket server` has no default password, so the operator has chosen MinIO's.
+    if password == _MINIO_DEFAULT and "allow_weak_keys" not in auth.model_fields_set:
+        auth = auth.model_copy(update={"allow_weak_keys": True})
     auth = auth.model_copy(update={"access_key": user, "secret_key": SecretStr(password)})
     return settings.model_copy(update={"auth": auth})
 

@@ -123,16 +123,16 @@ def test_a_reachable_server_needs_an_explicit_choice_for_a_weak_key(auth, exposu
     assert any(user.is_local_only for user in Settings(auth=auth).auth.configured_users())
 
 
-def test_minios_published_password_is_local_without_a_choice(tmp_path, monkeypatch):
+def test_minios_password_in_minios_variable_is_an_explicit_choice(tmp_path, monkeypatch):
     variables = {"MINIO_ROOT_USER": "minioadmin", "MINIO_ROOT_PASSWORD": "minioadmin"}
 
     def is_local_only():
         settings = translate(MinioCommand([str(tmp_path)]), variables).settings
         return settings.auth.configured_users()[0].is_local_only
 
-    assert is_local_only()
-    monkeypatch.setenv("RUCKET__AUTH__ALLOW_WEAK_KEYS", "true")
     assert not is_local_only()
+    monkeypatch.setenv("RUCKET__AUTH__ALLOW_WEAK_KEYS", "false")
+    assert is_local_only()
 
 
 @pytest.mark.parametrize("secret", [*PUBLISHED_SECRETS, "seven77", "eight888"])

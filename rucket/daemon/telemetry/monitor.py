@@ -219,9 +219,10 @@ class Monitor:
         )
 
     def _settings_problems(self) -> tuple[Problem, ...]:
+        problems: tuple[Problem, ...] = ()
         with self._log_failures("compare the settings with the store"):
-            return settings_problems(self._context)
-        return ()
+            problems = settings_problems(self._context)
+        return problems
 
     def _bucket_sizes(self, now_s: int) -> dict[int, BucketSize]:
         sizes = {}

@@ -84,5 +84,7 @@ class SettingsDeclaration:
         for each in problems:
             if each.summary not in self._logged:
                 level = logging.ERROR if each.severity is Severity.CRITICAL else logging.WARNING
-                _logger.log(level, "%s. %s", each.summary, each.description)
+                _logger.log(
+                    level, "a shared setting differs: %s. %s", each.summary, each.description
+                )
         self._logged = {each.summary for each in problems}

@@ -131,9 +131,9 @@ async def main(
     watermark_file = build_watermark_file(settings)
     # Publish the watermark before the first request, to protect the blobs that the request reads.
     await publish_watermark(parts.context, watermark_file)
-    background.append(
-        spawn(publish_watermark_periodically(parts.context, watermark_file), "read-floor")
-    )
+    available_bytes = parts.devices.blobs.available_bytes
+    publishing = publish_watermark_periodically(parts.context, watermark_file, available_bytes)
+    background.append(spawn(publishing, "read-floor"))
     blob_server = None
     if parts.cluster is not None:
         from rucket.daemon.membership.cluster_nodes import follow_nodes

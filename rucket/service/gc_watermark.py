@@ -10,9 +10,12 @@ from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.model.errors import OperatingError
 from rucket.ports.tasks import next_poll, wait_while_dormant
+from rucket.service.deleted_reads import DeletedReadLimit
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.model.watermark import Watermark
     from rucket.service.context import ServiceContext
 
@@ -89,10 +92,16 @@ async def publish_watermark(
 
 
 async def publish_watermark_periodically(
-    context: ServiceContext, publisher: WatermarkPublisher
+    context: ServiceContext,
+    publisher: WatermarkPublisher,
+    available_bytes: Callable[[str], int | None],
 ) -> NoReturn:
-    """Runs forever, publishing the watermark periodically unless the server is dormant."""
-    stalls = StallDetector(context)
+    """Runs forever, publishing the watermark periodically unless the server is dormant.
+
+    Args:
+        available_bytes: See `DeletedReadLimit`.
+    """
+    stalls, limit = StallDetector(context), DeletedReadLimit(context, available_bytes)
     while True:
         await next_poll(context.tasks, PUBLISH_INTERVAL_S)
         if context.readers.has_open_reads:
@@ -101,3 +110,4 @@ async def publish_watermark_periodically(
             await wait_while_dormant(context.tasks)
             stalls = StallDetector(context)  # The dormant period must not count as a stall.
         await publish_watermark(context, publisher, stalls)
+        limit.poll()

@@ -17,7 +17,8 @@ A watermark that stops advancing, for example in a suspended process, only delay
 watermark of a dead process disappears (`rucket.store.watermark_files`).
 
 A read is protected for a limited time. If a longer read then loses a blob, its response is aborted.
-A read never returns wrong data.
+A read never returns wrong data. Reads of deleted objects are also aborted before they fill the disk
+(`rucket.service.deleted_reads`).
 
 A cluster node is *stalled* while its index does not advance and it cannot pass a read barrier, for
 example because its disk is full. New reads wait for that barrier, so they will not use the current
@@ -29,12 +30,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Self
 
+from rucket.model.errors import StorageFullError
 from rucket.model.watermark import Watermark
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from rucket.model.names import BlobId
+    from rucket.model.records import ObjectMetadata
+
+
+class ReadAbortedError(StorageFullError):
+    """A read of a deleted object was aborted to free its space."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the object was deleted or overwritten while it was being read, and the disk has too "
+            "little free space to keep its data. Repeat the request"
+        )
 
 
 class ReadEpoch:
@@ -73,14 +86,20 @@ class LongRead:
     """A read whose duration depends on a client, a rate limit or the size of an object.
 
     The read takes over one registration in `epoch`. The caller must always end the read.
+
+    Attributes:
+        blob_ids: The pinned blobs.
+        on_abort: Receives the error if the read is aborted, and must stop the read.
     """
 
-    __slots__ = ("_epoch", "_is_pinned", "_readers")
+    __slots__ = ("_epoch", "_is_pinned", "_readers", "blob_ids", "on_abort")
 
     def __init__(self, readers: OpenReaders, epoch: ReadEpoch) -> None:
         self._readers = readers
         self._epoch = epoch
         self._is_pinned = False
+        self.blob_ids: tuple[BlobId, ...] = ()
+        self.on_abort: Callable[[Exception], None] | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -88,18 +107,25 @@ class LongRead:
     def __exit__(self, *_: object) -> None:
         self.end()
 
-    def pin(self, blob_ids: Iterable[BlobId]) -> None:
+    def pin(self, version: ObjectMetadata, blob_ids: Iterable[BlobId]) -> None:
         """Protects only these blobs from now on. They must come from a snapshot of this read."""
         assert not self._is_pinned, "a further snapshot needs a new read"
-        pinned = tuple(blob_ids)
+        self.blob_ids = pinned = tuple(blob_ids)
         self._is_pinned = True
+        self._readers.pinned_reads[self] = version
         self._epoch.end()
         if self._epoch.pins is not None:
             self._epoch.pins[self] = pinned
             self._readers.count_pins(pinned, 1)
 
+    def abort(self) -> None:
+        """Stops the read because its object is deleted and space is short, unless it has ended."""
+        if self.on_abort is not None and self in self._readers.pinned_reads:
+            self.on_abort(ReadAbortedError())
+
     def end(self) -> None:
         """Ends the read."""
+        self._readers.pinned_reads.pop(self, None)
         if not self._is_pinned:
             self._epoch.end()
         elif self._epoch.pins is not None:
@@ -111,10 +137,15 @@ class OpenReaders:
 
     Args:
         lease_s_max: How long a read is protected.
+
+    Attributes:
+        pinned_reads: The version of each open read that has pinned its blobs, oldest read first. A
+            read stays listed after its lease, because an open file still uses disk space.
     """
 
     def __init__(self, lease_s_max: float = float("inf")) -> None:
         self._lease_s_max = lease_s_max
+        self.pinned_reads: dict[LongRead, ObjectMetadata] = {}
         self._current = ReadEpoch(0)
         self._earlier: list[ReadEpoch] = []
         # The counts are kept up to date, because many reads of an object with 10,000 parts would

@@ -230,8 +230,10 @@ class ContentStream:
     """
 
     __slots__ = (
+        "_abort_error",
         "_cursor",
         "_is_closed",
+        "_is_waiting",
         "_memory",
         "_on_close",
         "_on_damage",
@@ -253,7 +255,8 @@ class ContentStream:
         self.blob_ids = cursor.remaining_blob_ids()
         self._ready: Piece | None = None
         self._prefetch: BlockingWork[Piece] | None = None
-        self._is_closed = False
+        self._is_closed = self._is_waiting = False
+        self._abort_error: Exception | None = None
         self._memory: UploadMemory | None = None
         self._on_close: Callable[[], None] | None = None
         self._on_damage: Callable[[], None] | None = None
@@ -298,7 +301,10 @@ class ContentStream:
         Raises:
             CorruptionError: The piece is corrupt, or its blob is missing.
             DeviceError: The piece could not be read.
+            Exception: The error that was passed to `abort`.
         """
+        if self._abort_error is not None:
+            raise self._abort_error
         if self._streamed is not None and self._streamed.is_at_end and self._ready is None:
             self._streamed.close()  # Its memory stays reserved until the last piece has been sent.
             self._streamed = None
@@ -306,8 +312,11 @@ class ContentStream:
         is_at_end = self._ready is None and self._prefetch is None and self._streamed is None
         if self._is_closed or is_at_end:
             raise StopAsyncIteration
+        self._is_waiting = True
         try:
             piece = await self._take()
+            if self._abort_error is not None:
+                raise self._abort_error
             self._read_ahead()
         except (FileNotFoundError, CorruptionError) as error:
             if self._on_damage is not None:
@@ -315,10 +324,21 @@ class ContentStream:
             if isinstance(error, CorruptionError):
                 raise
             raise MissingBlobError("the requested object", error) from error
+        finally:
+            self._is_waiting = False
         return piece
+
+    def abort(self, error: Exception) -> None:
+        """Makes the next piece fail, and releases the blobs even if the consumer is stalled."""
+        self._abort_error = error
+        if not self._is_waiting:  # Otherwise the consumer gets the error and closes the stream.
+            self._close()
 
     async def aclose(self) -> None:
         """Closes the stream. The open blob is closed after any pending read has finished."""
+        self._close()
+
+    def _close(self) -> None:
         if self._is_closed:
             return
         self._is_closed = True

@@ -53,6 +53,7 @@ from rucket.service.limits.rate_limiter import RateLimiter
 from rucket.service.minority_reads import may_read_without_majority
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
+from rucket.service.open_readers import ReadAbortedError
 from rucket.service.overload.administrators import is_administrator
 from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
@@ -332,6 +333,11 @@ class S3Application:
         except ClientGoneError as error:
             exchange.error_code = "ClientDisconnected"
             release_frames(error)
+        except ReadAbortedError as error:
+            exchange.error_code = self._client_error(exchange, error).code
+            release_frames(error)
+            # The abort is deliberate and has been logged. This error only closes the connection.
+            raise ClientGoneError("the download was aborted") from None
         except Exception as error:  # noqa: BLE001 - top-level handler; the connection is aborted
             exchange.error_code = InternalError.code
             self._observer.crashed(exchange.request_id, exchange.operation, error)

@@ -489,7 +489,8 @@ class World:
         name = f"gateway-{gateway.random.token_bytes(8).hex()}"
         lease = WatermarkFile(self._disk(process), self.directory(process).watermarks, name)
         await publish_watermark(gateway, lease)
-        gateway.tasks.spawn_essential(publish_watermark_periodically(gateway, lease), "read-floor")
+        publishing = publish_watermark_periodically(gateway, lease, devices.blobs.available_bytes)
+        gateway.tasks.spawn_essential(publishing, "read-floor")
         self._start_gate(gateway)
         running = RunningGateway(process, self.settings.make_app(gateway, self._observer))
         self._running_gateways[process.name] = running

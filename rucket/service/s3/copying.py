@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
+    from rucket.service.open_readers import LongRead
     from rucket.service.s3.ingest import Hasher, Ingested
     from rucket.service.s3.multipart import UploadName
 
@@ -160,7 +161,7 @@ async def copy_object(
     for _ in range(COPY_ATTEMPTS_MAX):
         with context.readers.begin_long() as read:
             source, content = await context.index.look_up(find_source)
-            read.pin(BlobId(extent.blob_id) for extent in content.extents)
+            reader.pin(read, source, [BlobId(extent.blob_id) for extent in content.extents])
             plan = plan_copy(source)
             await context.index.resolve(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
@@ -331,7 +332,7 @@ async def copy_part(
                 continue
             for record in (source.encryption, template.encryption):
                 await reader.encryption.load_key(record, context.tasks)
-            read.pin(blobs_to_read(content, span, reader.encryption.opener(source)))
+            reader.pin(read, source, blobs_to_read(content, span, reader.encryption.opener(source)))
             copied = await _copy_part_content(reader, (source, content), span, plan, template)
             if copied is None:
                 continue
@@ -414,6 +415,18 @@ class _SourceReader:
         self.context = context
         self.encryption = encryption
         self._missing_blob_ids: set[bytes] = set()
+        self._abort_errors: list[Exception] = []
+
+    def pin(self, read: LongRead, source: ObjectMetadata, blob_ids: Sequence[BlobId]) -> None:
+        """Protects the blobs of an attempt. If the read is aborted, the next piece fails."""
+        read.pin(source, blob_ids)
+        read.on_abort = self._abort_errors.append
+
+    async def _after_piece(self, size_bytes: int, *, is_written: bool) -> None:
+        if self._pace is not None:
+            await self._pace(size_bytes, is_written=is_written)
+        if self._abort_errors:
+            raise self._abort_errors[0]
 
     async def scan(
         self,
@@ -428,8 +441,7 @@ class _SourceReader:
         piece_bytes = 0
 
         async def pace() -> None:
-            if self._pace is not None:
-                await self._pace(piece_bytes, is_written=False)
+            await self._after_piece(piece_bytes, is_written=False)
 
         def update_hashers(piece: Piece) -> None:
             nonlocal piece_bytes
@@ -473,7 +485,7 @@ class _SourceReader:
             raise
         if isinstance(body, ContentStream):
             body.on_damage(partial(report_unreadable, context, content))
-        pace = None if self._pace is None else partial(self._pace, is_written=True)
+        pace = partial(self._after_piece, is_written=True)
         return StoredPayload(body, span.size_bytes, hashers, pace)
 
     def _record_missing(self, content: Content, error: FileNotFoundError) -> None:

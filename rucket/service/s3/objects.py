@@ -304,7 +304,8 @@ async def open_object(
         raise
     if isinstance(opened.body, ContentStream):
         read = LongRead(context.readers, read_epoch)
-        read.pin(opened.body.blob_ids)
+        read.pin(opened.metadata, opened.body.blob_ids)
+        read.on_abort = opened.body.abort
         opened.body.on_close(read.end)
     else:
         read_epoch.end()

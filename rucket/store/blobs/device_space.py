@@ -131,6 +131,12 @@ class DeviceSpace:
         spaces = (replica_space_bytes(each.free_bytes, each.capacity_bytes) for each in budgets)
         return max(spaces, default=0)
 
+    def available_bytes(self, storage_class: str) -> int | None:
+        """Returns the space for new blobs of a storage class, or None if it is unknown. Blocks."""
+        budgets = [each for each in self.budgets(storage_class).values() if each.capacity_bytes]
+        spaces = [max(0, each.available_bytes(Purpose.DATA)) for each in budgets]
+        return sum(spaces) if spaces else None
+
     def budgets(self, storage_class: str | None = None) -> dict[int, SpaceBudget]:
         """Returns the budget of each writable device, or of those that serve a storage class."""
         numbers = (

@@ -139,6 +139,7 @@ class NodeBlobs(Blobs):
         self.disk_counts = self._space.disk_counts
         self.replica_space_bytes = self._space.replica_space_bytes
         self.budgets = self._space.budgets
+        self.available_bytes = self._space.available_bytes
         self.device_of = self._locator.device_of
         self.device_for_replica = self._locator.device_for_replica
         self.has_disk_for = self._locator.has_disk_for

@@ -23,7 +23,7 @@ from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
 from rucket.state.rows import applied_position
 from tests.unit.fakes import FakeClock
 from tests.unit.service.world import World
-from tests.unit.state.applied_log import an_id
+from tests.unit.state.applied_log import an_id, metadata
 
 LEASE_S = 60.0
 SETTLE_S = 15.0
@@ -38,7 +38,8 @@ class _Node:
         self.gateway = replace(self.world.gateway, cluster=self, readers=OpenReaders(LEASE_S))
         self._published: Watermark | None = None
         self.watermark = node_watermark(self.world.index, lambda: self._published, SystemThreads())
-        self.world.tasks.spawn(publish_watermark_periodically(self.gateway, self), "floor")
+        publishing = publish_watermark_periodically(self.gateway, self, lambda _: None)
+        self.world.tasks.spawn(publishing, "floor")
 
     def publish(self, watermark: Watermark) -> None:
         self._published = watermark
@@ -111,7 +112,7 @@ def test_a_slow_read_on_a_stalled_node_protects_only_its_blobs() -> None:
     node, blob_id = _Node("fails"), BlobId(an_id(1))
     node.wait(2)
     with node.gateway.readers.begin_long() as read:
-        read.pin([blob_id])
+        read.pin(metadata(), [blob_id])
         node.wait(SETTLE_S)
 
         assert node.watermark() == Watermark(NO_READERS, applied_hlc(node.gateway), (blob_id,))

@@ -15,6 +15,7 @@ from rucket.service.open_readers import OpenReaders
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World
+from tests.unit.state.applied_log import metadata
 
 if TYPE_CHECKING:
     from rucket.service.open_readers import ReadEpoch
@@ -74,7 +75,7 @@ def test_each_open_read_is_protected_by_the_timestamp_or_by_its_pins(steps):
             reads.append([readers.begin_long(), applied_hlc, None])
         elif action == "pin" and chosen and chosen[2] is None:
             chosen[2] = [BlobId(bytes([each]) * 16) for each in (number, number, number + 1)]
-            chosen[0].pin(chosen[2])
+            chosen[0].pin(metadata(), chosen[2])
         elif action == "end" and chosen:
             reads.remove(chosen)
             chosen[0].end()
@@ -89,10 +90,10 @@ def test_each_open_read_is_protected_by_the_timestamp_or_by_its_pins(steps):
 def test_pins_expire_with_the_lease_of_their_read() -> None:
     readers, blob_id = OpenReaders(_LEASE_S_MAX), BlobId(bytes(16))
     with readers.begin_long() as early, readers.begin_long() as late:
-        early.pin([blob_id])
+        early.pin(metadata(), [blob_id])
         assert readers.raise_watermark(10, 0.0).pinned == (blob_id,)
         assert readers.raise_watermark(20, _LEASE_S_MAX) == Watermark.at(20)
-        late.pin([blob_id])
+        late.pin(metadata(), [blob_id])
         assert readers.raise_watermark(30, _LEASE_S_MAX) == Watermark.at(30)
 
 

@@ -33,7 +33,7 @@ _SECRETS = {
 
 
 def test_the_server_reads_the_declared_keys_from_the_mounted_secrets(render, tmp_path) -> None:
-    documents = render({"declare": _DECLARE, "replicaCount": 1})
+    documents = render({"declare": {**_DECLARE, "revision": 2}, "replicaCount": 1})
     pod = documents["StatefulSet", "store-rucket"]["spec"]["template"]["spec"]
     (volume,) = [each for each in pod["volumes"] if each["name"] == "declared-users"]
     (mount,) = [
@@ -53,6 +53,7 @@ def test_the_server_reads_the_declared_keys_from_the_mounted_secrets(render, tmp
     keys = [
         user.key and (user.key.access_key_id, user.key.secret_access_key) for user in declared.users
     ]
+    assert declared.revision == 2
     assert keys == [None, ("app-key", "secret-of-app"), ("ci-key", "secret-of-ci")]
     assert [sorted(each.documents) for each in declared.buckets] == [
         ["lifecycle", "quota"],

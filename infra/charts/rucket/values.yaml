@@ -55,9 +55,10 @@ sidecars: []
 extraInitContainers: []
 extraObjects: []
 
-# Buckets and identities to create if they are missing. Nothing is deleted or overwritten.
+# Buckets and identities to create if they are missing. Changed or removed access takes effect when a pod restarts.
 # See docs/guides/declarations.md. The entries have the keys of [declare] in docs/reference/settings.md.
 declare:
+  revision: 0 # Raise this number to go back to access that you have already declared.
   buckets: [] # - {name: photos, versioning: true, quota_bytes: 100GiB, compression: zstd}
   policies: [] # - {name: photos-read, document: {Version: "2012-10-17", Statement: [...]}}
   groups: [] # - {name: readers, policies: [photos-read]}

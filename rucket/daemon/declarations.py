@@ -67,9 +67,9 @@ class StartupDeclarations:
 
     def _has_work(self, settings: Settings, context: ServiceContext) -> bool:
         """Empty settings must still remove the access that this node has declared before."""
-        region, node = context.settings.region, _node_name(settings)
+        node = _node_name(settings)
         return not self._declarations.is_empty or context.index.read(
-            lambda snapshot: has_declared_access(snapshot, region, node)
+            lambda snapshot: has_declared_access(context.settings, snapshot, node)
         )
 
     async def apply(

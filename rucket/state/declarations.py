@@ -33,6 +33,7 @@ class DeclaredValue(Record, frozen=True):
         is_settled: Whether the store has had the value. Later changes by hand then stay.
         is_held: Whether the value may come from a superseded file, and so may only restrict.
         is_forced: Whether the operator has chosen the value over the changes by hand.
+        kept: The values that were still limits when a held value replaced them. They stay limits.
     """
 
     fingerprint: str
@@ -42,6 +43,7 @@ class DeclaredValue(Record, frozen=True):
     is_settled: bool = False
     is_held: bool = False
     is_forced: bool = False
+    kept: tuple[bytes, ...] = ()
 
 
 class DeclaredSecret(Record, frozen=True):
@@ -57,12 +59,14 @@ class DeclaredLimit(Record, frozen=True):
         document: The document of a managed policy.
         is_chosen: Never stored as True. It marks the state in which a request is checked against
             these permissions (`rucket.state.grants.disputed_rows`).
+        further: More permissions that requests must pass (`DeclaredValue.kept`).
     """
 
     policy_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
     document: bytes = b""
     is_chosen: bool = False
+    further: tuple[DeclaredLimit, ...] = ()
 
 
 def _kind(

@@ -6,6 +6,7 @@ A request must pass both. See `rucket.service.declarations.access`.
 from __future__ import annotations
 
 from functools import lru_cache
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -22,11 +23,11 @@ DECLARED_LIMITS: Final = "declared-limits"
 
 
 @lru_cache(maxsize=64)
-def _decode(document: bytes) -> dict[str, bytes]:
-    return msgpack_decoder(dict[str, bytes]).decode(document)
+def _decode(document: bytes) -> dict[str, tuple[bytes, ...]]:
+    return msgpack_decoder(dict[str, tuple[bytes, ...]]).decode(document)
 
 
-def declared_limits(bucket: BucketInfo) -> Mapping[str, bytes]:
+def declared_limits(bucket: BucketInfo) -> Mapping[str, tuple[bytes, ...]]:
     """Returns the declared documents by name. An empty document stands for none."""
     document = bucket.configurations.get(DECLARED_LIMITS)
     return {} if document is None else _decode(document)
@@ -38,6 +39,9 @@ def states_with_declared(bucket: BucketInfo) -> list[BucketInfo]:
         return [bucket]
     stored = {name: it for name, it in bucket.configurations.items() if name != DECLARED_LIMITS}
     limits = declared_limits(bucket)
-    declared = {name: it for name, it in stored.items() if name not in limits}
-    declared |= {name: it for name, it in limits.items() if it}
-    return [msgspec.structs.replace(bucket, configurations=each) for each in (stored, declared)]
+    others = {name: it for name, it in stored.items() if name not in limits}
+    declared = [
+        others | {name: it for name, it in zip(limits, documents, strict=True) if it}
+        for documents in product(*limits.values())
+    ]
+    return [msgspec.structs.replace(bucket, configurations=each) for each in (stored, *declared)]

@@ -461,7 +461,8 @@ RUNBOOKS: Final = {
     "RucketDeclarationNotInForce": _runbook(
         "declarations.md#changing-access",
         "If the cause is a file with an earlier value, restart the node with the current "
-        "`[declare]` section. This problem is normal during a rolling restart.",
+        "`[declare]` section. This problem is normal during a rolling restart. The restrictions of "
+        "the earlier value can remain until you raise `declare.revision`.",
         "If the stored value differs, requests must pass both values. Store the declared value "
         "through the API, or copy the stored value into the declaration and restart the server.",
         "To apply the file as it is, raise `declare.revision` and restart the server. This "

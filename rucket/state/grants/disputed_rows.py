@@ -28,7 +28,8 @@ def disputed_values(snapshot: Snapshot) -> dict[bytes, list[bytes | None]]:
     """Returns the other values that apply to each disputed entity, by row key."""
     declared: dict[bytes, list[bytes | None]] = {
         entity_row_key(DECLARED_LIMIT.key(owner_id)): [
-            DECLARED_LIMIT.codec.encode(msgspec.structs.replace(limit, is_chosen=True))
+            DECLARED_LIMIT.codec.encode(msgspec.structs.replace(each, is_chosen=True))
+            for each in (limit, *limit.further)
         ]
         for owner_id, limit in values_by_owner(snapshot, DECLARED_LIMIT).items()
     }

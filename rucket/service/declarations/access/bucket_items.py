@@ -90,17 +90,19 @@ class BucketItem(ReplaceableItem):
         return True
 
     @override
-    async def set_limit(self, value: bytes | None) -> None:
+    async def set_limit(self, *values: bytes) -> None:
         if (bucket := self._find()) is None:
             return
         limits = dict(declared_limits(bucket))
-        if self.is_same(limits.pop(self.document_name, None), value):
+        replaced = limits.pop(self.document_name, ())
+        if len(replaced) == len(values) and all(map(self.is_same, replaced, values)):
             return
-        if value is not None and not self._can_store_limits():
-            await self._narrow(bucket, value)
+        if values and not self._can_store_limits():
+            for value in values:
+                await self._narrow(self._bucket(), value)
             return
-        if value is not None:
-            limits[self.document_name] = self._stored_form(bucket, value)
+        if values:
+            limits[self.document_name] = tuple(self._stored_form(bucket, it) for it in values)
         document = msgspec.msgpack.encode(limits, order="sorted") if limits else None
         await put_configuration(self.context, bucket, DECLARED_LIMITS, document)
 
@@ -213,15 +215,48 @@ class PolicyItem(_GrantItem):
         return bool(value) and read_policy(value).is_public
 
     def was_declared(self) -> bool:
-        """Returns whether the stored policy has exactly the text that ``anonymous`` generates."""
-        return self.stored() in (
+        """Returns whether the stored policy has exactly a text that Rucket generates."""
+        return self._has_placeholder() or self.stored() in (
             json.dumps(anonymous_policy(self.name, level), separators=(",", ":")).encode()
             for level in ANONYMOUS_ACTIONS
         )
 
+    def _placeholder(self) -> bytes:
+        """Returns a policy without any effect, which stands for no policy until there is a record.
+
+        A node with the old file would take a missing policy for one that it has yet to create.
+        """
+        statement = {
+            "Sid": "RemovedByDeclaration",
+            "Effect": "Deny",
+            "Principal": "*",
+            "Action": "s3:GetObject",
+            "Resource": f"arn:aws:s3:::{self.name}",  # The action applies only to objects.
+        }
+        return json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+
+    def _has_placeholder(self) -> bool:
+        return self.stored() == self._placeholder()
+
+    def _is_unrecorded(self) -> bool:
+        return self.context.index.read(cluster_version) < DECLARED_ACCESS_VERSION
+
+    @override
+    def is_in_force(self, value: bytes) -> bool:
+        is_removed = not value and self._has_placeholder() and self._is_unrecorded()
+        return is_removed or super().is_in_force(value)
+
+    @override
+    async def _put(self, bucket: BucketInfo, value: bytes) -> None:
+        if not value and self._is_unrecorded():
+            value = self._placeholder()
+        await super()._put(bucket, value)
+
     @override
     def inferred_base(self, declared: bytes) -> bytes | None:
         stored = self.stored()
+        if declared and self._has_placeholder():
+            return None
         if not stored or self.was_declared():
             return stored
         allows_everyone = any(
@@ -237,6 +272,8 @@ class PolicyItem(_GrantItem):
 
     @override
     def is_narrower(self, value: bytes, stored: bytes) -> bool:
+        if stored == self._placeholder():
+            stored = b""
         return statements.is_narrower_policy(value, _unbound(stored))
 
     @override

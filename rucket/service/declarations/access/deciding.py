@@ -17,6 +17,7 @@ from rucket.service.declarations.access.identity_items import (
     UserItem,
     attachments_value,
 )
+from rucket.service.declarations.access.item import ReplaceableItem
 from rucket.service.declarations.access.key_item import KeyItem, Secrets
 from rucket.service.declarations.buckets import with_owner
 from rucket.service.identity.users import find_requester
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.declarations.access.item import Item
     from rucket.service.declarations.plan import Declarations, DeclaredBucket
 
@@ -63,9 +64,21 @@ def node_key(region: str, node: str) -> str:
     return f"{region}/{node}"
 
 
-def has_declared_access(snapshot: Snapshot, region: str, node: str) -> bool:
+def _remembered(settings: ServiceSettings, snapshot: Snapshot, node: str) -> dict[str, str] | None:
+    """Returns what a node declared at its last start.
+
+    A single server has the only file, so it continues the record of a renamed or restored store.
+    """
+    remembered = DECLARED_BY_NODE.get(snapshot, node_key(settings.region, node))
+    if remembered is not None or node or settings.other_regions:
+        return remembered
+    files = values_by_owner(snapshot, DECLARED_BY_NODE).values()
+    return {key: it for each in files for key, it in each.items()} if files else None
+
+
+def has_declared_access(settings: ServiceSettings, snapshot: Snapshot, node: str) -> bool:
     """Returns whether a node's earlier declarations are still in force, or are being removed."""
-    remembered = DECLARED_BY_NODE.get(snapshot, node_key(region, node))
+    remembered = _remembered(settings, snapshot, node)
     if remembered is None:
         return False
     records = values_by_owner(snapshot, DECLARED_VALUE).values()
@@ -95,7 +108,7 @@ class Decision:
         with context.index.snapshot() as snapshot:
             self.is_recorded = cluster_version(snapshot) >= DECLARED_ACCESS_VERSION
             self.stored = values_by_owner(snapshot, DECLARED_VALUE)
-            self.remembered = DECLARED_BY_NODE.get(snapshot, self.node_key)
+            self.remembered = _remembered(context.settings, snapshot, node)
         self._wanted = dict(self._declared_values())
         keys = {*self.stored, *self._wanted, *self._possibly_removed()}
         decided = {key: self._decide(key) for key in sorted(keys, key=_position)}
@@ -130,6 +143,10 @@ class Decision:
         item, record = self.item(key), self.records[key]
         if item.stored() is None:
             return not (record.is_held and record.fingerprint)
+        if isinstance(item, ReplaceableItem) and not all(
+            item.is_narrower(record.value, each) for each in record.kept
+        ):
+            return False
         has_old_keys = isinstance(item, KeyItem) and item.replaced_ids(record)
         return not has_old_keys and item.is_in_force(record.value)
 
@@ -218,14 +235,14 @@ class Decision:
         if is_raised and is_same:
             is_forced = not record.is_settled
             return msgspec.structs.replace(
-                record, revision=revision, is_held=False, is_forced=is_forced
+                record, revision=revision, is_held=False, is_forced=is_forced, kept=()
             )
         if not is_raised and (self.remembered or {}).get(key) in wanted.fingerprints:
             return record
         is_held = not is_raised and self._may_be_superseded(key, item, wanted, record)
         if is_same:
-            return msgspec.structs.replace(record, is_held=is_held and record.is_held)
-        if is_held and isinstance(item, KeyItem) and not item.has(wanted.value):
+            return record if is_held else msgspec.structs.replace(record, is_held=False, kept=())
+        if is_held and isinstance(item, KeyItem) and not item.is_copy(wanted.value, record):
             return record  # A secret cannot restrict, and a wrong file must not end the right one.
         if record.is_settled and not record.fingerprint:
             base = self._first_base(item, wanted)
@@ -233,6 +250,10 @@ class Decision:
             base = _base_after(item, record)
         new = self._new_record(item, wanted, base, is_held=is_held)
         is_settled = new.is_settled and record.is_settled
+        if is_held and isinstance(item, ReplaceableItem) and not record.is_settled:
+            limits = dict.fromkeys((record.value, *record.kept))
+            kept = tuple(each for each in limits if each != wanted.value)
+            new = msgspec.structs.replace(new, is_held=True, kept=kept)
         revision = max(revision, record.revision)
         return msgspec.structs.replace(new, revision=revision, is_settled=is_settled)
 
@@ -245,7 +266,11 @@ class Decision:
             if any(DECLARED_BEFORE.get(snapshot, key, each) for each in wanted.fingerprints):
                 return True
         # The file of a node that has never started with declarations may predate the record.
-        is_first_secret = isinstance(item, KeyItem) and item.has_original(wanted.value)
+        is_first_secret = (
+            isinstance(item, KeyItem)
+            and item.has_original(wanted.value)
+            and not item.has(wanted.value)
+        )
         return self.remembered is None and not is_first_secret
 
     def _first_base(self, item: Item, wanted: _Wanted) -> bytes | None:
@@ -278,7 +303,9 @@ class Decision:
         if not record.fingerprint:
             if record.is_settled or revision <= record.revision:
                 return record
-            return msgspec.structs.replace(record, revision=revision, is_held=False, is_forced=True)
+            return msgspec.structs.replace(
+                record, revision=revision, is_held=False, is_forced=True, kept=()
+            )
         if key not in (self.remembered or {}):
             return record
         base = _base_after(item, record)
@@ -286,7 +313,9 @@ class Decision:
         # A superseded file also lacks items, so a removal may only restrict.
         is_settled = record.is_settled and item.is_same(base, value)
         revision = max(revision, record.revision)
-        return DeclaredValue("", value, base, revision, is_settled, is_held=not is_settled)
+        return DeclaredValue(
+            "", value, base, revision, is_settled, is_held=not is_settled, kept=record.kept
+        )
 
 
 def _base_after(item: Item, record: DeclaredValue) -> bytes | None:

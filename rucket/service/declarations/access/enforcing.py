@@ -144,7 +144,7 @@ async def _enforce(
             reason,
         )
         with suppress(S3Error):
-            await item.set_limit(record.value)
+            await item.set_limit(record.value, *record.kept)
     if not was_agreed and decision.is_agreed(key):
         _logger.info("Applied the changed declaration of %s.", item.title)
 
@@ -166,7 +166,7 @@ async def settle_access(context: ServiceContext, decision: Decision) -> None:
             continue
         if decision.is_recorded and _is_latest(context, decision, key):
             try:
-                await decision.item(key).set_limit(None)
+                await decision.item(key).set_limit()
                 await _commit(context, _settling(key, record), [DECLARED_VALUE.write(key, record)])
             except S3Error:
                 continue  # A concurrent change makes the next check repeat this one.
@@ -175,7 +175,7 @@ async def settle_access(context: ServiceContext, decision: Decision) -> None:
 
 def _settled(record: DeclaredValue) -> DeclaredValue:
     return msgspec.structs.replace(
-        record, base=None, is_settled=True, is_held=False, is_forced=False
+        record, base=None, is_settled=True, is_held=False, is_forced=False, kept=()
     )
 
 

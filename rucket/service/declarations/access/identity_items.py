@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 from abc import abstractmethod
+from functools import reduce
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 from typing_extensions import override
 
 from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
@@ -85,10 +87,11 @@ class _IdentityItem(ReplaceableItem):
         await super().enforce(record, may_widen=may_widen)
 
     @override
-    async def set_limit(self, value: bytes | None) -> None:
+    async def set_limit(self, *values: bytes) -> None:
         if (owner_id := self._owner_id()) is None or not self._can_store_limits():
             return
-        limit = None if value is None else self._limit_of(value)
+        limits = tuple(map(self._limit_of, values))
+        limit = msgspec.structs.replace(limits[0], further=limits[1:]) if limits else None
         if self.context.index.read(lambda rows: DECLARED_LIMIT.get(rows, owner_id)) != limit:
             await commit_writes(self.context, DECLARED_LIMIT.write(owner_id, limit))
 
@@ -157,12 +160,12 @@ class ManagedPolicyItem(_IdentityItem):
         return DeclaredLimit(document=value)
 
     @override
-    async def set_limit(self, value: bytes | None) -> None:
+    async def set_limit(self, *values: bytes) -> None:
         if self._can_store_limits():
-            await super().set_limit(value)
-        elif value and (stored := self.stored()):
+            await super().set_limit(*values)
+        elif values and (stored := self.stored()):
             # The previous release would ignore a limit. The stored document remains as a version.
-            common = statements.common_policy(value, stored) or _GRANTS_NOTHING
+            common = reduce(statements.common_policy, values, stored) or _GRANTS_NOTHING
             if not self.is_same(common, stored):
                 await self.write(common)
 

@@ -52,8 +52,8 @@ class Item(ABC):
         """
 
     @abstractmethod
-    async def set_limit(self, value: bytes | None) -> None:
-        """Makes requests pass a value in addition to the stored one. None ends that."""
+    async def set_limit(self, *values: bytes) -> None:
+        """Makes requests pass these values in addition to the stored one, and no others."""
 
     def is_same(self, first: bytes | None, second: bytes | None) -> bool:
         """Returns whether two values mean the same."""
@@ -78,9 +78,11 @@ class ReplaceableItem(Item):
     async def enforce(self, record: DeclaredValue, *, may_widen: bool) -> None:
         """See `Item.enforce`."""
         stored = self.stored()
+        if record.kept:
+            await self.set_limit(record.value, *record.kept)
         if stored is None or self.is_same(stored, record.value):
             return
         is_untouched = record.is_forced or self.is_same(stored, record.base)
         is_allowed = may_widen or self.is_narrower(record.value, stored)
         if not (is_untouched and is_allowed and await self.write(record.value)):
-            await self.set_limit(record.value)
+            await self.set_limit(record.value, *record.kept)

@@ -156,6 +156,10 @@ class KeyItem(Item):
             value, key.access_key_id, self._secret(key)
         )
 
+    def is_copy(self, value: bytes, record: DeclaredValue) -> bool:
+        """Returns whether a value only repeats the stored secret of the recorded key."""
+        return _key_id(value) == _key_id(record.value) and self.has(value)
+
     @override
     def is_in_force(self, value: bytes) -> bool:
         return not value or (self.has(value) and self._is_active(_key_id(value)))
@@ -190,7 +194,7 @@ class KeyItem(Item):
         return b""
 
     @override
-    async def set_limit(self, value: bytes | None) -> None:
+    async def set_limit(self, *values: bytes) -> None:
         """Does nothing, because `enforce` deactivates a disputed key."""
 
     @override

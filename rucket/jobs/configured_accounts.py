@@ -8,6 +8,7 @@ from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.tasks import next_change_poll
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.identity.lost_accounts import lost_account_writes
 from rucket.service.identity.namesakes import account_writes, may_record_accounts
 from rucket.state.commands import PutEntities
 
@@ -45,7 +46,7 @@ async def _record(context: ServiceContext) -> bool:
     with context.index.snapshot() as snapshot:
         if not may_record_accounts(settings, snapshot):
             return False
-        writes = account_writes(settings, snapshot)
+        writes = account_writes(settings, snapshot) + lost_account_writes(settings, snapshot)
     for start in range(0, len(writes), WRITES_PER_COMMAND):
         batch = tuple(writes[start : start + WRITES_PER_COMMAND])
         committed(await context.commits.commit(PutEntities(new_commit_id(context), batch)))

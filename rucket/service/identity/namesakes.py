@@ -14,13 +14,13 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
-from rucket.service.identity.users import is_user
+from rucket.service.identity.users import derived_account_id, is_user
 from rucket.service.settings_standing import standing_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredAccount
 from rucket.state.keys.shared_settings import SEALING_KEY
 from rucket.state.regions.entities import key_of_entity_row, kind_prefix
-from rucket.state.rows import decode_ordered, owner_prefix, prefix_end
+from rucket.state.rows import decode_ordered, find_user_name, owner_prefix, prefix_end
 from rucket.state.users.user_view import deleted_hlc_of
 
 if TYPE_CHECKING:
@@ -79,7 +79,10 @@ def account_writes(settings: ServiceSettings, snapshot: Snapshot) -> list[Entity
     wanted = {
         user.canonical_id: ConfiguredAccount(_fingerprint(settings, user))
         for user in settings.users
-        if (user.has_derived_id or user.canonical_id in recorded)
+        if (
+            user.has_derived_id
+            or {user.canonical_id, derived_account_id(user.canonical_id)} & recorded
+        )
         and not _is_namesake(settings, snapshot, user)
     }
     configured = {user.canonical_id for user in settings.users}
@@ -102,7 +105,11 @@ def account_writes(settings: ServiceSettings, snapshot: Snapshot) -> list[Entity
 
 
 def _is_namesake(settings: ServiceSettings, snapshot: Snapshot, user: ConfiguredUser) -> bool:
-    last = _own_record(settings, snapshot, user.canonical_id) if user.has_derived_id else None
+    if not user.has_derived_id:
+        return False
+    last = _own_record(settings, snapshot, user.canonical_id)
+    if last is None and find_user_name(snapshot, "canonical_id", user.canonical_id) is None:
+        last = _own_record(settings, snapshot, derived_account_id(user.canonical_id))
     if last is None or not last.is_removed or last.fingerprint == _fingerprint(settings, user):
         return False
     peers = [

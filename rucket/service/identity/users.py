@@ -291,6 +291,11 @@ def derived_account_id(canonical_id: str) -> str:
     return f"{_number_of(canonical_id):012}"
 
 
+def is_derived_account_id(text: str) -> bool:
+    """Returns whether `derived_account_id` can return this string."""
+    return text.isdecimal() and int(text) < _ACCOUNTS_PER_HALF
+
+
 def new_account_id(snapshot: Snapshot, canonical_id: str) -> str:
     """Returns an unused account ID for a new user.
 

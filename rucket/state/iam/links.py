@@ -19,7 +19,7 @@ from rucket.ports.index import Table
 from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Iterator
 
     from rucket.ports.index import Snapshot, Transaction
 
@@ -209,6 +209,15 @@ def recount(snapshot: Snapshot, account_id: str, relation: str, target: str) -> 
     if not relation.startswith(_NAME):
         start += ordered(target)
     return len(snapshot.scan(Table.IAM_LINKS, start, prefix_end(start), sys.maxsize))
+
+
+def linked_accounts(snapshot: Snapshot) -> Iterator[str]:
+    """Yields the ID of each account that has a user or an IAM record, and an empty string."""
+    start: bytes | None = _LINK
+    while start and (rows := snapshot.scan(Table.IAM_LINKS, start, prefix_end(_LINK), 1)):
+        account_id, _ = decode_ordered(rows[0][0], len(_LINK))
+        yield account_id
+        start = prefix_end(_LINK + ordered(account_id))
 
 
 def _scope(account_id: str, relation: str, target: str) -> bytes:

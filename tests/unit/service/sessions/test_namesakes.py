@@ -7,11 +7,14 @@ import pytest
 from rucket.jobs.configured_accounts import record_configured_accounts
 from rucket.service.admin.settings_problems import settings_problems
 from rucket.service.identity.namesakes import may_record_accounts
+from rucket.service.identity.users import derived_account_id
 from rucket.service.settings_guard import guard_of
 from rucket.state.commands import PutEntities
 from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredAccount
+from rucket.state.iam.legacy_grants import record_upgrade
 from rucket.state.keys.shared_settings import SEALING_KEY
 from tests.unit.fakes import ALICE, ROOT
+from tests.unit.service.sessions.store import policy
 
 FIRST = replace(ALICE, has_derived_id=True)
 NAMESAKE = replace(FIRST, secret_access_key="secret-of-another-alice")
@@ -83,3 +86,41 @@ def test_a_node_whose_users_are_not_in_force_records_nothing(store):
     store.restart(users=(ROOT,), shared_values={SEALING_KEY: (b"key",)})
 
     assert not may_record_accounts(store.gateway.settings, store.node.index)
+
+
+def _grant_to_alice(store, kind):
+    """Grants access to an account in a store that has just been upgraded."""
+    record_upgrade(store.node.clock.now_ms << 16, store.node.index)
+    account_id = derived_account_id(ALICE.canonical_id)
+    if kind == "IAM user":
+        store.alice.do("CreateUser", UserName="app")
+    elif kind == "ACL":
+        headers = {"x-amz-grant-read": f'id="{ALICE.canonical_id}"'}
+        assert store.root.request("PUT", "/data?acl", **headers).code == "ok"
+    else:
+        principal = {
+            "account": {"AWS": account_id},
+            "ARN": {"AWS": f"arn:aws:iam::{account_id}:root"},
+            "canonical ID": {"CanonicalUser": ALICE.canonical_id},
+        }[kind]
+        grant = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
+        document = policy(grant | {"Principal": principal}).encode()
+        assert store.root.request("PUT", "/data?policy", document).code == "ok"
+
+
+@pytest.mark.parametrize("kind", ["account", "ARN", "canonical ID", "ACL", "IAM user"])
+def test_the_grants_of_a_user_that_an_earlier_release_lost_go_to_no_namesake(store, kind):
+    _grant_to_alice(store, kind)
+
+    assert [start(store), start(store, NAMESAKE)] == [True, False]
+
+    assert start(store, replace(NAMESAKE, has_derived_id=False))
+    assert start(store, NAMESAKE)
+
+
+def test_a_policy_that_is_stored_after_the_upgrade_reserves_no_name(store):
+    _grant_to_alice(store, "account")
+    later_ms = store.node.clock.now_ms + 3_600_000
+
+    assert start(store, started_at_ms=later_ms)
+    assert start(store, FIRST, started_at_ms=later_ms)

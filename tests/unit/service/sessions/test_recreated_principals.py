@@ -190,6 +190,21 @@ def test_a_declared_grant_to_a_missing_user_reaches_no_later_holder_and_keeps_it
     assert "arn:aws:iam::aws:deleted/" in stored_policy(store)
 
 
+def test_editing_a_declared_policy_passes_no_grant_to_a_successor(store):
+    def declare(*arns):
+        declared = DeclaredBucket("data", documents={"policy": grant(list(arns)).encode()})
+        store.runner.run(apply_declarations(store.gateway, Declarations((declared,))))
+
+    ann, bea = store.user("ann"), store.user("bea")
+    declare(arn_of(store, "user/ann"))
+    delete_user(store, "ann", ann)
+    successor = store.user("ann")
+
+    declare(arn_of(store, "user/ann"), arn_of(store, "user/bea"))
+
+    assert [successor.get(), bea.get()] == [DENIED, "ok"]
+
+
 def test_a_policy_of_the_maximum_size_is_returned_byte_for_byte(store):
     ann, arn = store.user("ann"), arn_of(store, "user/ann")
     statement = json.loads(grant([arn] * 100))["Statement"][0] | {"Sid": f'"AWS": "{arn}"'}

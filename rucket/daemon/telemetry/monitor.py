@@ -219,10 +219,10 @@ class Monitor:
         )
 
     def _settings_problems(self) -> tuple[Problem, ...]:
-        problems: tuple[Problem, ...] = ()
+        problems: list[Problem] = []
         with self._log_failures("compare the settings with the store"):
-            problems = settings_problems(self._context)
-        return problems
+            problems += settings_problems(self._context)
+        return tuple(problems)
 
     def _bucket_sizes(self, now_s: int) -> dict[int, BucketSize]:
         sizes = {}

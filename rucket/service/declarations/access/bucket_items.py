@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import logging
 from abc import abstractmethod
@@ -221,13 +222,14 @@ class PolicyItem(_GrantItem):
             for level in ANONYMOUS_ACTIONS
         )
 
-    def _placeholder(self) -> bytes:
+    def _placeholder(self, declared: bytes = b"") -> bytes:
         """Returns a policy without any effect, which stands for no policy until there is a record.
 
         A node with the old file would take a missing policy for one that it has yet to create.
+        The placeholder names the declared value that may replace it.
         """
         statement = {
-            "Sid": "RemovedByDeclaration",
+            "Sid": f"RemovedByDeclaration{hashlib.sha256(declared).hexdigest()[:16]}",
             "Effect": "Deny",
             "Principal": "*",
             "Action": "s3:GetObject",
@@ -236,7 +238,10 @@ class PolicyItem(_GrantItem):
         return json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
 
     def _has_placeholder(self) -> bool:
-        return self.stored() == self._placeholder()
+        return self._is_placeholder(self.stored() or b"")
+
+    def _is_placeholder(self, policy: bytes) -> bool:
+        return b"RemovedByDeclaration" in policy and self.is_same(policy, self._placeholder())
 
     def _is_unrecorded(self) -> bool:
         return self.context.index.read(cluster_version) < DECLARED_ACCESS_VERSION
@@ -247,15 +252,16 @@ class PolicyItem(_GrantItem):
         return is_removed or super().is_in_force(value)
 
     @override
-    async def _put(self, bucket: BucketInfo, value: bytes) -> None:
-        if not value and self._is_unrecorded():
-            value = self._placeholder()
-        await super()._put(bucket, value)
+    async def write(self, value: bytes) -> bool:
+        return await super().write(self._or_placeholder(value))
+
+    def _or_placeholder(self, value: bytes) -> bytes:
+        return self._placeholder() if not value and self._is_unrecorded() else value
 
     @override
     def inferred_base(self, declared: bytes) -> bytes | None:
         stored = self.stored()
-        if declared and self._has_placeholder():
+        if declared and self._has_placeholder() and stored != self._placeholder(declared):
             return None
         if not stored or self.was_declared():
             return stored
@@ -272,14 +278,15 @@ class PolicyItem(_GrantItem):
 
     @override
     def is_narrower(self, value: bytes, stored: bytes) -> bool:
-        if stored == self._placeholder():
+        if self._is_placeholder(stored):
             stored = b""
         return statements.is_narrower_policy(value, _unbound(stored))
 
     @override
     def common(self, value: bytes, stored: bytes) -> bytes:
-        is_narrower = self.is_narrower(value, stored)
-        return value if is_narrower else statements.common_policy(value, _unbound(stored))
+        if self.is_narrower(value, stored):
+            return self._or_placeholder(value)
+        return statements.common_policy(value, _unbound(stored)) or self._placeholder(value)
 
     @override
     def _stored_form(self, bucket: BucketInfo, value: bytes) -> bytes:

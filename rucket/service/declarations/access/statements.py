@@ -1,6 +1,7 @@
 """Compares policies by the text of their statements. An empty document stands for no policy.
 
-Statements that are worded differently count as different, so every result errs toward refusing.
+Only a final ``*`` in an action or resource covers another text. Statements that differ in any other
+way count as different, so every result errs toward refusing.
 """
 
 from __future__ import annotations
@@ -19,13 +20,16 @@ def is_same_policy(first: bytes, second: bytes) -> bool:
 
 def is_narrower_policy(policy: bytes, other: bytes) -> bool:
     """Returns whether `policy` has no further Allow than `other`, and lacks none of its Denies."""
-    return is_same_policy(policy, common_policy(policy, other))
+    ours, theirs = _parts(policy), _parts(other)
+    allows = {each for each in ours if not _denies(each)}
+    return _covered(allows, theirs) == allows and ours.issuperset(filter(_denies, theirs))
 
 
 def common_policy(first: bytes, second: bytes) -> bytes:
-    """Returns the Allow statements that both policies have, and the Deny statements of either."""
+    """Returns the Allow statements that both policies cover, and the Deny statements of either."""
     ours, theirs = _parts(first), _parts(second)
-    return _document((ours & theirs) | {each for each in ours | theirs if _denies(each)})
+    allows = _covered(ours, theirs) | _covered(theirs, ours)
+    return _document(allows | set(filter(_denies, ours | theirs)))
 
 
 def denials(policy: bytes) -> bytes:
@@ -41,9 +45,36 @@ def _parts(policy: bytes) -> set[bytes]:
     for statement in _as_list(json.loads(policy or b"{}").get("Statement", [])):
         names = [name for name in _SPLIT_ELEMENTS if name in statement]
         statement.pop("Sid", None)
+        if statement.get("Principal") in ("*", {"AWS": "*"}):
+            statement["Principal"] = {"AWS": ["*"]}
         for values in product(*(_as_list(statement[name]) for name in names)):
             parts.add(_encode(statement | dict(zip(names, values, strict=True))))
     return parts
+
+
+def _covered(parts: set[bytes], others: set[bytes]) -> set[bytes]:
+    """Returns the parts for which one of `others` has the same effect on all their requests."""
+    statements = [json.loads(each) for each in others]
+    wildcards = {
+        name: {it for each in statements if (it := each.get(name, "")).endswith("*")}
+        for name in _SPLIT_ELEMENTS
+    }
+
+    def is_covered(part: bytes) -> bool:
+        statement = json.loads(part)
+        names = [name for name in _SPLIT_ELEMENTS if name in statement]
+        choices = (_covering(statement[name], wildcards[name]) for name in names)
+        return any(
+            _encode(statement | dict(zip(names, values, strict=True))) in others
+            for values in product(*choices)
+        )
+
+    return {each for each in parts if each in others or is_covered(each)}
+
+
+def _covering(text: str, wildcards: set[str]) -> list[str]:
+    # After a dollar sign, the text could continue with a policy variable.
+    return [text, *(it for it in wildcards if text.startswith(it[:-1]) and not it.endswith("$*"))]
 
 
 def _document(parts: set[bytes]) -> bytes:

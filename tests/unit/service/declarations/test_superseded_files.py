@@ -165,3 +165,26 @@ async def test_a_single_server_applies_an_edit_after_its_region_was_renamed(stor
     assert not await renamed.may(None)
     assert not await renamed.app_may(secret="second-secret")
     assert await renamed.problems("") == []
+
+
+@pytest.mark.parametrize("actions", [["s3:GetObject"], ["s3:GetObject", "s3:PutObject"]])
+async def test_access_that_both_files_allow_lasts_through_an_upgrade(released, actions):
+    new = _public(*actions, resource="data/open/*")
+    await released.start(_public("s3:GetObject"))
+
+    for _ in ("before the finalization", "after it"):
+        await released.start(new)
+        assert [await released.may(None, target=f"/data/{it}k") for it in ("", "open/")] == [0, 1]
+        await released.site.finish_upgrade()
+
+
+async def test_a_policy_that_shares_nothing_with_the_old_one_applies_at_the_finalization(released):
+    await released.start(_public("s3:PutObject"))
+    await released.start(_public("s3:GetObject"))
+    assert not await released.may(None, "PUT")
+    await released.site.finish_upgrade()
+
+    await released.start(_public("s3:GetObject"))
+
+    assert (await released.may(None), await released.may(None, "PUT")) == (True, False)
+    assert await released.problems() == []

@@ -11,6 +11,7 @@ import msgspec
 from rucket.model.buckets.configurations import ACL, POLICY, encode_configuration
 from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.service.declarations.access.bucket_items import BUCKET_ITEMS, PolicyItem
+from rucket.service.declarations.access.contested_names import current_user_name, is_contested
 from rucket.service.declarations.access.identity_items import (
     GroupItem,
     ManagedPolicyItem,
@@ -18,7 +19,7 @@ from rucket.service.declarations.access.identity_items import (
     attachments_value,
 )
 from rucket.service.declarations.access.item import ReplaceableItem
-from rucket.service.declarations.access.key_item import KeyItem, Secrets
+from rucket.service.declarations.access.key_item import KeyItem, Secrets, key_ids_of
 from rucket.service.declarations.buckets import with_owner
 from rucket.service.identity.users import find_requester
 from rucket.state.cluster_version import cluster_version
@@ -29,6 +30,7 @@ from rucket.state.declarations import (
     DeclaredValue,
     values_by_owner,
 )
+from rucket.state.iam.kinds import RecordType
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from rucket.service.declarations.plan import Declarations, DeclaredBucket
 
 _FINGERPRINT_LENGTH = 32
+_POLICY, _GROUP = RecordType.POLICY, RecordType.GROUP
 _IDENTITY_ITEMS: dict[str, type[ManagedPolicyItem | GroupItem | UserItem]] = {
     "policy": ManagedPolicyItem,
     "group": GroupItem,
@@ -96,6 +99,7 @@ class Decision:
         stored: The stored record of each item.
         records: The new record of each item, in the order in which the items must be enforced.
         remembered: What this node declared at its last start, or None if it declared nothing yet.
+        contested: The items that must not widen access, because they may mean a foreign namesake.
     """
 
     def __init__(self, context: ServiceContext, declarations: Declarations, node: str) -> None:
@@ -109,10 +113,47 @@ class Decision:
             self.is_recorded = cluster_version(snapshot) >= DECLARED_ACCESS_VERSION
             self.stored = values_by_owner(snapshot, DECLARED_VALUE)
             self.remembered = _remembered(context.settings, snapshot, node)
+            self._user_names = self._find_users(snapshot)
+            self.contested = self._find_contested(snapshot)
         self._wanted = dict(self._declared_values())
         keys = {*self.stored, *self._wanted, *self._possibly_removed()}
         decided = {key: self._decide(key) for key in sorted(keys, key=_position)}
         self.records = {key: record for key, record in decided.items() if record is not None}
+
+    def _find_users(self, snapshot: Snapshot) -> dict[str, str | None]:
+        """Returns the `current_user_name` of each user in the file or in the record."""
+        recorded = (key.removeprefix("user/") for key in self.stored if key.startswith("user/"))
+        names = {}
+        for name in {*self._keys, *recorded}:
+            key_ids = key_ids_of(self.stored.get(f"key/{name}"))
+            if (key := self._keys.get(name)) is not None:
+                key_ids.append(key.access_key_id)
+            names[name] = current_user_name(snapshot, self._root.account_id, name, key_ids)
+        return names
+
+    def _find_contested(self, snapshot: Snapshot) -> set[str]:
+        def any_of(record_type: RecordType, *names: str) -> bool:
+            account_id = self._root.account_id
+            return any(is_contested(snapshot, account_id, record_type, each) for each in names)
+
+        declared = self._declarations
+        keys = [f"policy/{it.name}" for it in declared.policies if any_of(_POLICY, it.name)]
+        keys += (
+            f"group/{group.name}"
+            for group in declared.groups
+            if any_of(_GROUP, group.name) or any_of(_POLICY, *group.policies)
+        )
+        for user in declared.users:
+            if self._user_names[user.name.lower()] is None:
+                keys += f"key/{user.name}", f"user/{user.name}"
+            elif any_of(_GROUP, *user.groups) or any_of(_POLICY, *user.policies):
+                keys.append(f"user/{user.name}")
+        return {key.lower() for key in keys}
+
+    def _user_name(self, name: str) -> str:
+        """Returns the name that a declared user has now."""
+        current = self._user_names.get(name.lower())
+        return name if current is None or current.lower() == name.lower() else current
 
     def item(self, key: str) -> Item:
         """Returns the item with this key."""
@@ -120,10 +161,12 @@ class Decision:
         if kind == "key":
             return self._key_item(name)
         item_type = _IDENTITY_ITEMS.get(kind) or BUCKET_ITEMS[kind.removeprefix("bucket-")]
+        name = self._user_name(name) if kind == "user" else name
         return item_type(self._context, self._root, name)
 
     def _key_item(self, name: str) -> KeyItem:
-        return KeyItem(self._context, self._root, name, self.secrets, self._keys.get(name))
+        key = self._keys.get(name)
+        return KeyItem(self._context, self._root, self._user_name(name), self.secrets, key)
 
     def fingerprints(self) -> dict[str, str]:
         """Returns the fingerprint of each item in this node's file."""
@@ -156,6 +199,7 @@ class Decision:
         users = [
             replace(
                 user,
+                name=self._user_name(user.name),
                 key=user.key if self._is_current(f"key/{user.name}") else None,
                 policies=user.policies if self._is_current(f"user/{user.name}") else (),
                 groups=user.groups if self._is_current(f"user/{user.name}") else (),
@@ -185,6 +229,8 @@ class Decision:
     def _is_current(self, name: str) -> bool:
         kind, _, rest = name.partition("/")
         key = f"{kind}/{rest.lower()}"
+        if key in self.contested:
+            return False
         if (record := self.records.get(key)) is None or record.is_settled:
             return not self.is_superseded(key)
         # Without a record, a missing grant may be one that another node's file has removed.

@@ -116,8 +116,11 @@ async def enforce_access(
         OperatingError: The node cannot read or commit now. The call can be repeated.
     """
     for key, record in decision.records.items():
+        is_contested = key in decision.contested
+        if is_contested and key.startswith("key/"):
+            continue  # No claimant has the old key, and the wrong one must not get the new key.
         if key.startswith(kind) and not record.is_settled:
-            widens = may_widen and decision.is_recorded and not record.is_held
+            widens = may_widen and decision.is_recorded and not (record.is_held or is_contested)
             await _enforce(context, decision, key, may_widen=widens)
             await context.tasks.sleep(0)
 

@@ -83,6 +83,12 @@ def _digest(key_id: str, secret: str) -> bytes:
     return hashlib.sha256(f"{key_id}\0{secret}".encode()).digest()
 
 
+def key_ids_of(record: DeclaredValue | None) -> list[str]:
+    """Returns the IDs of a record's key and of the key that it replaces."""
+    values = () if record is None else (record.value, record.base or b"")
+    return [_key_id(each) for each in values if each]
+
+
 def _key_id(value: bytes) -> str:
     return value.decode().partition(" ")[0]
 

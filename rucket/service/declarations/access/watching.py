@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 SUPERSEDED: Final = "a file with an earlier value"
 DIFFERENT: Final = "a different stored value"
+CONTESTED: Final = "a name that two regions claim"
 _POLL_INTERVAL_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
@@ -29,7 +30,9 @@ def unmet_declarations(decision: Decision) -> dict[str, str]:
     """Returns the cause for each item that is not fully in force, by the item's title."""
     causes = {}
     for key, record in decision.records.items():
-        if not record.is_settled and not decision.is_agreed(key):
+        if key in decision.contested:
+            causes[decision.item(key).title] = CONTESTED
+        elif not record.is_settled and not decision.is_agreed(key):
             is_superseded = record.is_held and bool(record.fingerprint)
             causes[decision.item(key).title] = SUPERSEDED if is_superseded else DIFFERENT
         elif decision.is_superseded(key):

@@ -62,6 +62,7 @@ class KmsKeyTrial:
 
     Attributes:
         unchecked: The keys without a result so far.
+        failed: The keys that have failed on an object so far.
         disproved: The keys that have objects, and decrypt none of them.
     """
 
@@ -69,7 +70,7 @@ class KmsKeyTrial:
         self._context = context
         self._tables = sorted(ENCRYPTED_TABLES)
         self._position = b""
-        self._failed: set[str] = set()
+        self.failed: set[str] = set()
         self.unchecked = set(names)
         self.disproved: set[str] = set()
 
@@ -89,7 +90,7 @@ class KmsKeyTrial:
         if batch.position is None:
             del self._tables[0]
         if not self._tables:
-            self.disproved |= self.unchecked & self._failed
+            self.disproved |= self.unchecked & self.failed
             self.unchecked.clear()
 
     async def _try(self, name: str, table: Table, value: bytes) -> None:
@@ -109,6 +110,6 @@ class KmsKeyTrial:
                     service.decrypt_key, name, record.sealed_key, record.context
                 )
             except CorruptionError:
-                self._failed.add(name)
+                self.failed.add(name)
                 return
         self.unchecked.remove(name)

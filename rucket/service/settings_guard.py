@@ -12,6 +12,7 @@ from rucket.model.feature_versions import SHARED_SETTINGS_VERSION
 from rucket.ports.commits import Commits
 from rucket.service.identity.namesakes import find_namesakes, has_unrecorded_removal
 from rucket.service.key_evidence import is_sealing_key_disproved
+from rucket.service.kms_key_check import KmsKeyCheck
 from rucket.service.node_versions import await_startup_version
 from rucket.service.settings_standing import public_name, standing_of, unavailable_setting
 from rucket.state.access.authorization_epoch import authorization_epoch
@@ -167,13 +168,17 @@ async def require_kms_key(context: ServiceContext, key_name: str) -> None:
     """Checks that new data may be encrypted with a KMS key, if that key is one of `kms_keys`.
 
     Raises:
-        ServiceUnavailable: The node's key is not in force, or only other nodes have the key.
+        ServiceUnavailable: The node's key is not in force or fails on the stored objects, or only
+            other nodes have the key.
     """
     setting, settings = kms_setting(key_name), context.settings
     if setting in settings.shared_values:
         standing = await _await_key(context, setting)
-        if not standing.has_in_force(setting) and _stores_settings(context):
+        is_in_force = standing.has_in_force(setting)
+        if not is_in_force and _stores_settings(context):
             raise unavailable_setting(setting)
+        if not is_in_force or settings.other_regions:
+            await context.singleton(KmsKeyCheck).require(key_name, is_in_force=is_in_force)
     elif setting in context.index.read(lambda rows: standing_of(settings, rows)).outvoted:
         raise unavailable_setting(setting)
 

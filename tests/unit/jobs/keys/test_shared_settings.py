@@ -73,7 +73,7 @@ class Store(World):
     def apply(self, kind, *fields, **named):
         return self.commits.apply(kind(self.random.token_bytes(16), *fields, **named))
 
-    def start(self, *names, kms=(), cluster=None, **auth):
+    def start(self, *names, kms=(), cluster=None, regions=(), **auth):
         for name in names or self.names or [""]:
             peers = [f"{each}=127.0.0.1:{9000 + 2 * n}" for n, each in enumerate({*NAMES, name})]
             member = {"node_id": name, "peers": peers, "secret": SECRET} if name else {}
@@ -93,6 +93,7 @@ class Store(World):
                 sealing_key=sealing_key,
                 started_at_ms=self.gateway.clock.wall_ms(),
                 node_name=name,
+                other_regions=regions,
                 shared_values=shared_values(settings, sealing_key),
             )
             kms_service = settings.storage.encryption.key_service(self.random)
@@ -385,6 +386,23 @@ def test_nothing_is_stored_or_refused_before_the_upgrade_is_finalized():
     assert store.serving() == "abc"
     assert store.may_encrypt("c")
     assert not guard_of(store.nodes["c"]).contradictions()
+
+
+def test_a_mistyped_kms_key_encrypts_nothing_before_the_upgrade_is_finalized():
+    store = Store(version=SHARED_SETTINGS_VERSION - 1)
+    store.put_encrypted("old", RIGHT)
+
+    store.start(kms=[RIGHT]).start("c", kms=[TYPO])
+    assert [store.may_encrypt(name) for name in NAMES] == [True, True, False]
+    assert store.start("c", kms=[RIGHT]).may_encrypt("c")
+
+
+def test_a_region_encrypts_nothing_with_a_kms_key_that_fails_on_replicated_objects():
+    store = Store(()).start(kms=[TYPO], regions=("other",))
+    store.put_encrypted("replicated", RIGHT)
+
+    assert not store.may_encrypt("")
+    assert store.start(kms=[RIGHT], regions=("other",)).may_encrypt("")
 
 
 def test_the_fingerprint_of_a_secret_depends_on_the_cluster_secret():

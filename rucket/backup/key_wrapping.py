@@ -110,12 +110,15 @@ def name_secrets(wrapped: WrappedKeys | None) -> str:
 
 def describe_lost_keys(wrapped: WrappedKeys | None) -> str:
     """Tells the operator why a restore leaves out the access keys, and what to do."""
-    advice = "Create new keys with `rucket admin access-key create USER`"
+    advice = (
+        "Create new keys with `rucket admin access-key create USER` for an account and `aws iam "
+        "create-access-key --user-name USER` for an IAM user"
+    )
     if not (names := name_secrets(wrapped)):
         return f"the backup does not contain the sealing key. {advice}"
     return (
-        f"decrypting them needs {names} of the backed-up store. {advice}, or repeat the restore "
-        "into an empty store with that secret in the settings"
+        f"decrypting them needs {names} of the backed-up store. {advice}. Alternatively, repeat "
+        "the restore into an empty store with that secret in the settings"
     )
 
 

@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 
 from rucket.backup.cluster_keys import key_ids_of, recover_keys, with_keys, wrap_earlier_keys
-from rucket.backup.key_wrapping import NO_SECRETS, OperatorSecrets, operator_secrets
+from rucket.backup.key_wrapping import (
+    NO_SECRETS,
+    OperatorSecrets,
+    describe_lost_keys,
+    operator_secrets,
+)
 from rucket.config.settings import Settings
 from rucket.disk.os_disk import OsDisk
 from rucket.store.backups.directory_target import DirectoryTarget
@@ -62,3 +67,10 @@ def test_a_published_root_secret_protects_no_backup():
     backup = with_keys(_EMPTY, _KEYS, operator_secrets(settings))
 
     assert recover_keys(backup, OperatorSecrets(("minioadmin",))) == []
+
+
+def test_the_advice_for_lost_keys_covers_accounts_and_iam_users():
+    advice = describe_lost_keys(_PINNED)
+
+    assert "rucket admin access-key create" in advice
+    assert "aws iam create-access-key" in advice

@@ -317,7 +317,8 @@ class Decision:
             and item.has_original(wanted.value)
             and not item.has(wanted.value)
         )
-        return self.remembered is None and not is_first_secret
+        is_lost = isinstance(item, KeyItem) and self.secrets.is_lost(record.value)
+        return self.remembered is None and not (is_first_secret or is_lost)
 
     def _first_base(self, item: Item, wanted: _Wanted) -> bytes | None:
         if item.stored() is None or item.is_in_force(wanted.value):

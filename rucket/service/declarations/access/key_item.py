@@ -71,6 +71,10 @@ class Secrets:
         known = self._digests.get(_token(first))
         return first == second or (known is not None and known == self._digests.get(_token(second)))
 
+    def is_lost(self, value: bytes) -> bool:
+        """Returns whether a restore without the sealing key has dropped the secret of a value."""
+        return bool(value) and _token(value) not in self._digests
+
     def writes_for(self, value: bytes | None) -> list[EntityWrite]:
         """Returns the write that stores the token of a value, if the token is new."""
         if (token := _token(value or b"")) not in self._new_tokens:

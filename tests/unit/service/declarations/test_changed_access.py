@@ -18,6 +18,8 @@ from rucket.service.identity.iam import find_iam_user
 from rucket.service.identity.user_administration import NewAccessKey
 from rucket.service.identity.users import find_requester
 from rucket.service.minio.users import put_access_key
+from rucket.state.commands import PutEntities
+from rucket.state.declarations import DECLARED_SECRET, values_by_owner
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, ROOT, SETTINGS
 from tests.unit.in_process_client import Client
@@ -370,6 +372,19 @@ async def test_the_record_contains_no_secret_and_no_plain_digest(store):
     rows = b"".join(row for _, row in store.site.index.scan(Table.ENTITIES, b"", None, 1000))
     assert b"first-secret" not in rows
     assert hashlib.sha256(b"app\0first-secret").digest() not in rows
+
+
+@pytest.mark.parametrize("node", ["a", "new"])
+async def test_a_declared_key_returns_after_a_restore_without_the_secrets(store, node):
+    await store.start(_PLAIN_BUCKET + _user())
+    await store.iam.DeleteAccessKey(UserName="app", AccessKeyId="app")
+    tokens = values_by_owner(store.site.index, DECLARED_SECRET)
+    await store.site.commit(PutEntities, tuple(DECLARED_SECRET.write(it, None) for it in tokens))
+
+    await store.start(_PLAIN_BUCKET + _user(), node)
+
+    assert await store.app_may()
+    assert await store.problems(node) == []
 
 
 @pytest.mark.parametrize("bucket", [_bucket("none"), _PLAIN_BUCKET], ids=["none", "removed"])

@@ -217,10 +217,10 @@ class PolicyItem(_GrantItem):
 
     def was_declared(self) -> bool:
         """Returns whether the stored policy has exactly a text that Rucket generates."""
-        return self._has_placeholder() or self.stored() in (
+        return self._has_placeholder() or self.stored() in [
             json.dumps(anonymous_policy(self.name, level), separators=(",", ":")).encode()
             for level in ANONYMOUS_ACTIONS
-        )
+        ]
 
     def _placeholder(self, declared: bytes = b"") -> bytes:
         """Returns a policy without any effect, which stands for no policy until there is a record.

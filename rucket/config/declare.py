@@ -296,7 +296,7 @@ class DeclareSettings(Section):
     groups: tuple[GroupDeclaration, ...] = ()
     users: tuple[UserDeclaration, ...] = ()
     accounts: tuple[AccountDeclaration, ...] = ()
-    revision: int = Field(default=0, ge=0, lt=1 << 53)
+    revision: int = Field(default=0, ge=0, le=10**15)
 
     @property
     def is_empty(self) -> bool:

@@ -613,6 +613,16 @@ groups:
       summary: The policy of {{ $labels.resource }} in region {{ $labels.region }} has a grant to {{ $labels.principal }} that names nobody
       description: The user or role did not exist when the grant was bound to an ID. No later holder of the name gets the grant.
       runbook: docs/reference/alerts.md#rucketgrantnamesnobody
+- name: rucket-declarations
+  rules:
+  - alert: RucketDeclarationNotInForce
+    expr: rucket_declaration_not_in_force > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: The declaration of {{ $labels.item }} is not fully in force in region {{ $labels.region }}
+      description: The cause is {{ $labels.cause }}. Rucket does not widen access until you choose a value.
+      runbook: docs/reference/alerts.md#rucketdeclarationnotinforce
 - name: rucket-quotas
   rules:
   - alert: RucketBucketQuotaNearlyReached

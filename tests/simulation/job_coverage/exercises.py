@@ -377,7 +377,10 @@ async def _old_conflict_expires(regions: QuietRegions) -> None:
     await regions.agree()
     for region in regions.regions.values():
         region.clock.leap(2 * CONFLICT_MS)
-    await wait_for(regions.sleep, lambda: not _rows(regions, "us", Table.CONFLICTS))
+    # The region that expires the conflict first can get it back from a comparison with the other.
+    await wait_for(
+        regions.sleep, lambda: not all(_rows(regions, it, Table.CONFLICTS) for it in ("eu", "us"))
+    )
 
 
 def _rows(regions: QuietRegions, name: str, table: Table) -> list[bytes]:

@@ -375,11 +375,13 @@ async def _old_conflict_expires(regions: QuietRegions) -> None:
     await regions.do("eu", "PUT /bucket/key")
     await regions.request("us", "PUT /bucket/key", "another value")
     await regions.agree()
-    for region in regions.regions.values():
-        region.clock.leap(2 * CONFLICT_MS)
-    # The region that expires the conflict first can get it back from a comparison with the other.
+    # A comparison that overlaps the expiry can deliver the losing version again, for a new period.
+    for _ in range(2):
+        for region in regions.regions.values():
+            region.clock.leap(2 * CONFLICT_MS)
+        await regions.sleep(10)
     await wait_for(
-        regions.sleep, lambda: not all(_rows(regions, it, Table.CONFLICTS) for it in ("eu", "us"))
+        regions.sleep, lambda: not any(_rows(regions, it, Table.CONFLICTS) for it in ("eu", "us"))
     )
 
 

@@ -25,7 +25,9 @@ def test_a_plain_stack_moves_to_the_templates_tls_and_has_private_metrics(tmp_pa
         deployment.project.declare(stack)
         assert "Add `tls: {}`" in " ".join(terminal.type("make up", expect=FAILED).all.split())
 
-        deployment.project.declare(template["config"]["rucket:topology"] | stack)
+        deployment.project.declare(
+            template["config"]["rucket:topology"] | stack | {"replicate": False}
+        )
         terminal.type("make up")
 
         outputs = json.loads(terminal.type("make outputs").out)

@@ -11,6 +11,8 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.topology import is_loopback
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -73,7 +75,11 @@ def render(settings: ServerSettings) -> str:
             "access_key": settings.access_key_id,
             "secret_key": settings.secret_access_key,
         },
-        "metrics": {"enabled": True, "bind": settings.bind, "port": settings.metrics_port},
+        "metrics": {
+            "enabled": True,
+            "bind": metrics_bind(settings.bind, settings.sections),
+            "port": settings.metrics_port,
+        },
     }
     for name, values in settings.sections.items():
         sections.setdefault(name, {}).update(values)
@@ -85,6 +91,14 @@ def render_sections(sections: Mapping[str, Mapping[str, SettingValue]]) -> str:
     # Sort the sections, because Pulumi does not preserve the order of stored keys.
     blocks = [_section(name, values) for name, values in sorted(sections.items()) if values]
     return "".join(blocks)
+
+
+def metrics_bind(bind: str, sections: Mapping[str, Any]) -> str:
+    """Return the address of the metrics. They have no authentication, so the default is local."""
+    declared = sections.get("metrics")
+    if isinstance(declared, dict) and "bind" in declared:
+        return str(declared["bind"])
+    return bind if is_loopback(bind) else "127.0.0.1"
 
 
 def console_settings(bind: str, port: int) -> dict[str, SettingValue]:

@@ -8,7 +8,7 @@ engine never restarts them.
 If a node is part of a cluster or replicates to other regions, it uses the host network and binds
 the planned address. This lets such nodes reach each other just as local processes would. Nodes with
 `proxy_networks` also use the host network, because all connections to a published port appear to
-come from the engine's address.
+come from the engine's address. So do nodes with their own `metrics.bind`.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from rucket_platform.settings_file.server_config import (
     ServerSettings,
     console_settings,
     join_address,
+    metrics_bind,
     render,
 )
 from rucket_platform.substrates.container_files import (
@@ -357,14 +358,18 @@ def _network(settings: ServerSettings) -> dict[str, Any]:
     if _shares_network(settings):
         return {"network_mode": "host"}
     address = _publish_address(settings)
-    return {"ports": {f"{port}/tcp": (address, port) for port in settings.client_ports}}
+    addresses = dict.fromkeys(settings.client_ports, address)
+    metrics = replace(settings, bind=metrics_bind(settings.bind, settings.sections))
+    addresses[settings.metrics_port] = _publish_address(metrics)
+    return {"ports": {f"{port}/tcp": (address, port) for port, address in addresses.items()}}
 
 
 def _shares_network(settings: ServerSettings) -> bool:
     sections = settings.sections
     has_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
     has_targets = sections.get(REPLICATION, {}).get("targets") or _backs_up_locally(settings)
-    return bool(member_addresses(sections) or sections.get(GEO) or has_proxies or has_targets)
+    has_addresses = member_addresses(sections) or sections.get(GEO) or sections.get("metrics")
+    return bool(has_addresses or has_proxies or has_targets)
 
 
 def _backs_up_locally(settings: ServerSettings) -> bool:
@@ -375,7 +380,7 @@ def _backs_up_locally(settings: ServerSettings) -> bool:
 def _container_settings(settings: ServerSettings) -> ServerSettings:
     if _shares_network(settings):
         return settings
-    sections = dict(settings.sections)
+    sections = {**settings.sections, "metrics": {"bind": _WILDCARD_ADDRESS}}
     if settings.console_port is not None:
         sections[CONSOLE] = {
             **sections[CONSOLE],

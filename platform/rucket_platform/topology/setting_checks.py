@@ -51,11 +51,6 @@ def check_settings(region: Region, path: str) -> None:
                 "this setting is controlled by the stack's top-level `tls` field. Configure TLS "
                 "there.",
             )
-        if (section, key) == ("metrics", "bind") and any(not one.host for one in region.nodes):
-            raise TopologyError(
-                field_path,
-                "on this machine, this setting is determined by the topology's bind. Remove it.",
-            )
         if key.endswith("_file") or (section, key) == ("backup", "target"):
             check_path(str(value), field_path)
     for position, node in enumerate(region.nodes):

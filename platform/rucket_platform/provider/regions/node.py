@@ -22,7 +22,7 @@ from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
-from rucket_platform.settings_file.server_config import ServerSettings, join_address
+from rucket_platform.settings_file.server_config import ServerSettings, join_address, metrics_bind
 from rucket_platform.settings_file.text_file import read_toml
 from rucket_platform.substrates.certificate_files import (
     certificate_of,
@@ -228,7 +228,10 @@ def _state(inputs: Properties, observation: Observation) -> Properties:
 
 def _addresses(inputs: Properties) -> Properties:
     address = join_address(inputs["bind"], inputs["port"])
-    metrics = join_address(inputs["bind"], inputs["metrics_port"])
+    sections, bind = inputs.get("sections"), inputs["bind"]
+    if isinstance(sections, dict) and not is_unknown(bind):
+        bind = metrics_bind(bind, sections)
+    metrics = join_address(bind, inputs["metrics_port"])
     return {"endpoint": f"{scheme_of(inputs)}://{address}", "metrics": f"http://{metrics}/metrics"}
 
 

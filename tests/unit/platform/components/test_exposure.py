@@ -1,5 +1,7 @@
 """A stack uses TLS outside loopback, and keeps its metrics private."""
 
+import tomllib
+
 import pytest
 import yaml
 
@@ -7,7 +9,9 @@ from rucket_platform.components.exposure import check_exposure
 from rucket_platform.components.host_address import HostAddress
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.replication_section import address_settings
+from rucket_platform.settings_file.server_config import ServerSettings, render
 from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.substrates import containers
 from rucket_platform.topology import is_loopback
 from tests.support.paths import REPOSITORY
 from tests.unit.platform.resource_inputs import chart_values, given
@@ -97,6 +101,20 @@ def test_monitoring_needs_metrics_that_prometheus_can_reach():
     _check(stack, a=HostAddress("192.0.2.1", "10.0.0.1"))
 
 
-def test_local_nodes_cannot_move_their_metrics():
-    with pytest.raises(TopologyError, match="determined by the topology's bind"):
-        read_topology(LOCAL | {"settings": {"metrics": {"bind": "0.0.0.0"}}})
+@pytest.mark.parametrize(
+    ("sections", "bind"), [({}, "127.0.0.1"), ({"metrics": {"bind": "10.0.0.1"}}, "10.0.0.1")]
+)
+def test_local_nodes_do_not_serve_metrics_on_their_public_address(sections, bind):
+    settings = ServerSettings("0.0.0.0", 9000, 9001, "eu", "/data", "key", "secret", sections)
+
+    assert tomllib.loads(render(settings))["metrics"]["bind"] == bind
+
+
+def test_a_container_publishes_its_metrics_only_on_loopback():
+    settings = ServerSettings("0.0.0.0", 9000, 9001, "eu", "/data", "key", "secret")
+
+    ports = containers._network(settings)["ports"]
+
+    assert ports == {"9000/tcp": ("0.0.0.0", 9000), "9001/tcp": ("127.0.0.1", 9001)}
+    inside = tomllib.loads(render(containers._container_settings(settings)))
+    assert inside["metrics"]["bind"] == "0.0.0.0"

@@ -465,9 +465,8 @@ RUNBOOKS: Final = {
         "the earlier value can remain until you raise `declare.revision`.",
         "If the stored value differs, requests must pass both values. Store the declared value "
         "through the API, or copy the stored value into the declaration and restart the server.",
-        "If two regions claim a name, run `rucket geo conflicts`. Delete or rename one of the two "
-        "users, groups or policies, and restart the server. The declaration adopts the one that "
-        "keeps the name.",
+        "If two regions claim a name, the newer user, group or policy has a suffix after its name. "
+        "Delete one of the two, and restart the server. The declaration adopts the other one.",
         "To apply the file as it is, raise `declare.revision` and restart the server. This "
         "overwrites the changes that were made by hand.",
         "If an access key has its declared secret but is inactive, run `aws iam update-access-key "

@@ -359,6 +359,8 @@ class Decision:
         value = item.withdrawn(record.value)
         # A superseded file also lacks items, so a removal may only restrict.
         is_settled = record.is_settled and item.is_same(base, value)
+        if revision > record.revision and not record.is_settled:
+            return DeclaredValue("", value, base, revision, is_forced=True)
         revision = max(revision, record.revision)
         return DeclaredValue(
             "", value, base, revision, is_settled, is_held=not is_settled, kept=record.kept

@@ -22,7 +22,7 @@ def is_narrower_policy(policy: bytes, other: bytes) -> bool:
     """Returns whether `policy` has no further Allow than `other`, and lacks none of its Denies."""
     ours, theirs = _parts(policy), _parts(other)
     allows = {each for each in ours if not _denies(each)}
-    return _covered(allows, theirs) == allows and ours.issuperset(filter(_denies, theirs))
+    return _covered(allows, theirs) == allows and set(filter(_denies, theirs)) <= ours
 
 
 def common_policy(first: bytes, second: bytes) -> bytes:

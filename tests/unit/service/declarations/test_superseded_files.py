@@ -141,6 +141,13 @@ async def test_finalizing_does_not_apply_the_old_file_of_one_node(released, orde
         assert not await released.app_may()
         assert await released.may(ROOT)
 
+    for node in "ab":
+        await released.start("declare.revision = 1\n" + files["a"], node)
+    await released.iam.UpdateAccessKey(UserName="app", AccessKeyId="app", Status="Active")
+    assert await released.app_may(secret="second-secret")
+    assert not await released.may(None)
+    assert await released.problems("a") == await released.problems("b") == []
+
 
 @pytest.mark.parametrize("bucket", [_bucket("none"), _PLAIN_BUCKET], ids=["none", "removed"])
 async def test_a_policy_that_was_removed_during_an_upgrade_leaves_nothing_behind(released, bucket):

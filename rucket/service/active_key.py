@@ -21,6 +21,7 @@ from rucket.state.commands import (
     CreateMultipartUpload,
     MergeVersion,
     PutObject,
+    RewrapDataKey,
 )
 from rucket.state.keys.master_key_usage import master_key_of
 from rucket.state.keys.master_keys import accepts_key, master_keys
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.key_ring import KeyRing
 
-_Write = PutObject | CreateMultipartUpload | CompleteMultipartUpload | MergeVersion
+_Write = PutObject | CreateMultipartUpload | CompleteMultipartUpload | MergeVersion | RewrapDataKey
 
 _POLL_S: Final = 0.1
 _POLLS_MAX: Final = 30
@@ -61,7 +62,9 @@ class _ActiveKeyCommits(Commits):
 
     @override
     async def commit(self, command: Record) -> Record:
-        if not isinstance(command, _Write):
+        # The rotation job replaces existing records, and chooses their key itself.
+        is_rotation = isinstance(command, RewrapDataKey) and command.expected
+        if is_rotation or not isinstance(command, _Write):
             return await self._commits.commit(command)
         outcome = await self._commits.commit(await self._rewrapped(command))
         # A retry needs a new commit ID, but the caller has chosen an upload's ID.
@@ -110,4 +113,6 @@ def _with_record(command: _Write, record: bytes) -> _Write:
     if isinstance(command, CreateMultipartUpload):
         template = changed(command.upload.template, encryption=record)
         return changed(command, upload=changed(command.upload, template=template))
+    if isinstance(command, RewrapDataKey):
+        return changed(command, record=record)
     return changed(command, metadata=changed(command.metadata, encryption=record))

@@ -20,11 +20,14 @@ from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.index import Table
 from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import confirmed_state, list_master_keys
-from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes
 from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.health_checks import HealthChecks
+from rucket.service.s3.copy_encryption import encrypt_upload
+from rucket.service.s3.multipart import UploadName, create_upload
 from rucket.state import commands as c
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.keys.master_key_usage import KeyUsage, key_usage, put_key_usage
 from rucket.state.keys.master_keys import KeyState, key_state, master_keys
 from rucket.state.outcomes import Committed
@@ -246,6 +249,23 @@ def test_a_key_is_not_used_until_it_is_the_first_key_of_every_node():
     server.run(put(server, "after", b"data"))
 
     assert server.actual_usage() == {OLD: 3, NEW: 1}
+
+
+def test_a_part_copy_encrypts_its_upload_with_the_active_key_during_a_rotation():
+    server = Server(NEWEST_CLUSTER_VERSION)
+    server.add_nodes(one=(OLD,), two=(OLD,))
+    server.run(put(server, "source", b"data"))
+    template = ObjectMetadata(bytes(16), 0, 0, "", OWNER_ID)
+    creation = create_upload(
+        server.gateway, server.bucket, "copy", template, "", None, NO_ENCRYPTION
+    )
+    name = UploadName(server.bucket, "copy", server.run(creation))
+    server.restart(2, 1)
+    server.apply(c.DeclareMasterKeys, "one", (NEW, OLD))
+
+    server.run(encrypt_upload(server.gateway, name, find(server, "source")))
+
+    assert server.actual_usage() == {OLD: 2}
 
 
 def test_activation_waits_for_an_absent_node_until_it_is_removed():

@@ -405,8 +405,10 @@ class Store:
                 done(_unapplied_error())
 
     async def _apply_later(self) -> None:
+        pause_s = _SPACE_POLL_INTERVAL_S
         while self._unapplied:
-            await self._tasks.sleep(_SPACE_POLL_INTERVAL_S)
+            await self._tasks.sleep(pause_s)
+            pause_s = _SPACE_POLL_INTERVAL_S
             batch = self._unapplied[:_REPLAY_ENTRIES_PER_TRANSACTION]
             try:
                 self._reload_outcomes()
@@ -416,6 +418,7 @@ class Store:
             except DeviceError as error:
                 _logger.error("cannot apply new log records to the index: %s", error)  # noqa: TRY400
             else:
+                pause_s = 0  # A node must catch up faster than its cluster writes.
                 del self._unapplied[: len(batch)]
                 self._unapplied_ids.difference_update(
                     decode_command(entry.payload).commit_id for entry in batch

@@ -403,3 +403,27 @@ async def test_a_pinned_index_refuses_writes_with_its_cause_and_keeps_the_reserv
         await wait_until_async(store.is_ready)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_waiting_records_are_applied_without_a_pause_between_batches(tmp_path, monkeypatch):
+    """A node that catches up more slowly than its cluster writes would reach the limit and stop."""
+    monkeypatch.setattr("rucket.store.store._REPLAY_ENTRIES_PER_TRANSACTION", 1)
+    tasks, disk = AsyncioTasks(2), OsDisk()
+    wal = Wal(disk, str(tmp_path / "wal"), tasks, SystemClock(), SystemRandom(), 1 << 20)
+    wal.open()
+    with closing(tasks), closing(wal), closing(_FailingIndex(str(tmp_path / "i"), disk)) as index:
+        store = Store(wal, index, tasks, SystemClock())
+        store.recover()
+        task = asyncio.ensure_future(store.run())
+        index.trouble = PinnedIndexError("a reader")
+        commits = [store.commit(CreateBucket(_id(n), f"bucket{n}", "owner")) for n in (1, 2, 3)]
+        errors = await asyncio.gather(*commits, return_exceptions=True)
+        assert all(isinstance(error, CommitUnknownError) for error in errors)
+        await wait_until_async(lambda: index.failure_count > 1)
+
+        monkeypatch.setattr("rucket.store.store._SPACE_POLL_INTERVAL_S", 3600)
+        index.trouble = None  # The pause that has already begun is still short.
+
+        await wait_until_async(store.is_ready)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

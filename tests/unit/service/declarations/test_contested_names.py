@@ -6,13 +6,13 @@ import pytest
 
 from rucket.service.declarations.access.watching import CONTESTED
 from tests.unit.fakes import ALICE
-from tests.unit.service.declarations.test_changed_access import (
-    _PLAIN_BUCKET,
+from tests.unit.service.declarations.declared_store import (
+    PLAIN_BUCKET,
     Store,
-    _document,
-    _group,
-    _policy,
-    _user,
+    group_entry,
+    policy_document,
+    policy_entry,
+    user_entry,
 )
 from tests.unit.service.replicating_sites import settle
 
@@ -33,13 +33,13 @@ async def _add_user(store, name):
 async def test_a_declared_user_that_has_lost_its_name_stays_the_declared_user(stores):
     ours, theirs = stores
     stranger = await _add_user(theirs, "app")
-    await ours.start(_PLAIN_BUCKET + _user())
+    await ours.start(PLAIN_BUCKET + user_entry())
     await settle(ours.site, theirs.site)
 
-    await ours.start(_PLAIN_BUCKET + _user())
+    await ours.start(PLAIN_BUCKET + user_entry())
     assert (await ours.may(stranger), await ours.app_may()) == (False, True)
 
-    await ours.start(_PLAIN_BUCKET + _user("second-secret", ["readonly"], key="new"))
+    await ours.start(PLAIN_BUCKET + user_entry("second-secret", ["readonly"], key="new"))
     assert (await ours.may(stranger), await ours.app_may()) == (False, False)
     assert [await ours.app_may(it, "second-secret", "new") for it in ("GET", "PUT")] == [
         True,
@@ -47,7 +47,7 @@ async def test_a_declared_user_that_has_lost_its_name_stays_the_declared_user(st
     ]
     assert await ours.problems() == []
 
-    await ours.start(_PLAIN_BUCKET)
+    await ours.start(PLAIN_BUCKET)
     assert not await ours.app_may("GET", "second-secret", "new")
 
 
@@ -57,11 +57,11 @@ async def test_a_foreign_group_gets_no_declared_policy(stores, policy):
     stranger = await _add_user(theirs, "stranger")
     await theirs.iam.CreateGroup(GroupName="team")
     await theirs.iam.AddUserToGroup(GroupName="team", UserName="stranger")
-    user = _PLAIN_BUCKET + _user(policies=[], groups=["team"])
-    await ours.start(user + _group("readwrite"))
+    user = PLAIN_BUCKET + user_entry(policies=[], groups=["team"])
+    await ours.start(user + group_entry("readwrite"))
     await settle(ours.site, theirs.site)
 
-    await ours.start(user + _group(policy))
+    await ours.start(user + group_entry(policy))
 
     assert (await ours.may(stranger), await ours.app_may()) == (False, True)
 
@@ -69,12 +69,12 @@ async def test_a_foreign_group_gets_no_declared_policy(stores, policy):
 @pytest.mark.parametrize("more", [[], ["readonly"]], ids=["unchanged", "edited"])
 async def test_a_declared_user_gets_no_foreign_policy(stores, more):
     ours, theirs = stores
-    await theirs.iam.CreatePolicy(PolicyName="own", PolicyDocument=_document("s3:*"))
-    text = _PLAIN_BUCKET + _policy("s3:GetObject")
-    await ours.start(text + _user(policies=["own"]))
+    await theirs.iam.CreatePolicy(PolicyName="own", PolicyDocument=policy_document("s3:*"))
+    text = PLAIN_BUCKET + policy_entry("s3:GetObject")
+    await ours.start(text + user_entry(policies=["own"]))
     await settle(ours.site, theirs.site)
 
-    await ours.start(text + _user(policies=["own", *more]))
+    await ours.start(text + user_entry(policies=["own", *more]))
 
     assert (await ours.app_may(), await ours.app_may("PUT")) == (True, False)
     assert await ours.problems() == [CONTESTED] * 2

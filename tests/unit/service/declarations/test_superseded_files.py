@@ -6,22 +6,24 @@ from rucket.service.declarations.access import key_item
 from rucket.service.declarations.access.watching import SUPERSEDED
 from rucket.service.declarations.applying import restrict_access
 from tests.unit.fakes import ROOT
-from tests.unit.service.declarations.test_changed_access import (
-    _BUILT_IN,
-    _PLAIN_BUCKET,
-    _RELEASED_VERSION,
+from tests.unit.service.declarations.declared_store import (
+    BUILT_IN,
+    PLAIN_BUCKET,
+    RELEASED_VERSION,
     Store,
-    _bucket,
-    _document,
-    _policy,
-    _user,
+    bucket_entry,
+    policy_document,
+    policy_entry,
+    user_entry,
 )
 
 _OTHER_NODES = pytest.mark.parametrize("node", ["a", "new"])
 
 
 def _public(*actions, resource="data/*"):
-    return _PLAIN_BUCKET + f"policy = '{_document(*actions, resource=resource, Principal='*')}'\n"
+    return (
+        PLAIN_BUCKET + f"policy = '{policy_document(*actions, resource=resource, Principal='*')}'\n"
+    )
 
 
 @pytest.fixture
@@ -32,46 +34,46 @@ async def store(sites):
 @pytest.fixture
 async def released(sites, monkeypatch):
     monkeypatch.setattr(key_item, "_ORIGINAL_KEY_MS_MAX", 3000)  # A fake commit takes 2 s.
-    return Store(await sites.add(version=_RELEASED_VERSION))
+    return Store(await sites.add(version=RELEASED_VERSION))
 
 
 @_OTHER_NODES
 async def test_an_old_file_does_not_reopen_a_bucket_that_was_changed_by_hand(store, node):
-    await store.start(_bucket("read"))
-    await store.put_policy(_document("s3:GetObject", "s3:PutObject", Principal="*"))
-    await store.start(_bucket("none"))
+    await store.start(bucket_entry("read"))
+    await store.put_policy(policy_document("s3:GetObject", "s3:PutObject", Principal="*"))
+    await store.start(bucket_entry("none"))
 
-    await store.start(_bucket("read"), node)
+    await store.start(bucket_entry("read"), node)
     assert not await store.may(None)
     assert await store.problems(node) == [SUPERSEDED]
 
-    await store.start("declare.revision = 1\n" + _bucket("read"), node)
+    await store.start("declare.revision = 1\n" + bucket_entry("read"), node)
     assert (await store.may(None), await store.may(None, "PUT")) == (True, False)
     assert await store.problems(node) == []
 
 
 @_OTHER_NODES
 async def test_an_old_file_does_not_widen_a_user_who_has_a_policy_by_hand(store, node):
-    await store.start(_PLAIN_BUCKET + _user())
-    await store.iam.AttachUserPolicy(UserName="app", PolicyArn=f"{_BUILT_IN}AmazonS3FullAccess")
-    await store.start(_PLAIN_BUCKET + _user(policies=["readonly"]))
+    await store.start(PLAIN_BUCKET + user_entry())
+    await store.iam.AttachUserPolicy(UserName="app", PolicyArn=f"{BUILT_IN}AmazonS3FullAccess")
+    await store.start(PLAIN_BUCKET + user_entry(policies=["readonly"]))
 
-    await store.start(_PLAIN_BUCKET + _user(), node)
+    await store.start(PLAIN_BUCKET + user_entry(), node)
 
     assert (await store.app_may(), await store.app_may("PUT")) == (True, False)
 
 
 async def test_an_old_file_does_not_widen_a_managed_policy_that_was_changed_by_hand(store):
-    user = _PLAIN_BUCKET + _user(policies=["own"])
-    await store.start(user + _policy("s3:*"))
+    user = PLAIN_BUCKET + user_entry(policies=["own"])
+    await store.start(user + policy_entry("s3:*"))
     (policy,) = await store.iam.all_of("ListPolicies", "Policies", Scope="Local")
-    by_hand = _document("s3:GetObject", "s3:PutObject")
+    by_hand = policy_document("s3:GetObject", "s3:PutObject")
     await store.iam.CreatePolicyVersion(
         PolicyArn=policy["Arn"], PolicyDocument=by_hand, SetAsDefault=True
     )
-    await store.start(user + _policy("s3:GetObject"))
+    await store.start(user + policy_entry("s3:GetObject"))
 
-    await store.start(user + _policy("s3:*"), "new")
+    await store.start(user + policy_entry("s3:*"), "new")
 
     assert (await store.app_may(), await store.app_may("PUT")) == (True, False)
 
@@ -103,7 +105,7 @@ async def test_an_old_file_does_not_undo_an_edit_that_came_with_the_upgrade(rele
 
 
 async def test_an_old_file_does_not_undo_a_return_to_less_access(store):
-    reader, writer = (_PLAIN_BUCKET + _user(policies=[it]) for it in ("readonly", "readwrite"))
+    reader, writer = (PLAIN_BUCKET + user_entry(policies=[it]) for it in ("readonly", "readwrite"))
     for text in (reader, writer, reader, writer):
         await store.start(text)
     assert (await store.app_may(), await store.app_may("PUT")) == (True, False)
@@ -115,10 +117,10 @@ async def test_an_old_file_does_not_undo_a_return_to_less_access(store):
 
 
 async def test_an_old_file_does_not_delete_the_key_that_came_with_the_upgrade(released):
-    old = _PLAIN_BUCKET + _user()
+    old = PLAIN_BUCKET + user_entry()
     await released.start(old)
     await released.site.finish_upgrade()
-    await released.start(_PLAIN_BUCKET + _user("second-secret", key="new"))
+    await released.start(PLAIN_BUCKET + user_entry("second-secret", key="new"))
 
     await released.start(old, "b")
 
@@ -127,9 +129,9 @@ async def test_an_old_file_does_not_delete_the_key_that_came_with_the_upgrade(re
 
 
 @pytest.mark.parametrize("order", ["ab", "ba"])
-@pytest.mark.parametrize("bucket", [_bucket("none"), _PLAIN_BUCKET], ids=["none", "removed"])
+@pytest.mark.parametrize("bucket", [bucket_entry("none"), PLAIN_BUCKET], ids=["none", "removed"])
 async def test_finalizing_does_not_apply_the_old_file_of_one_node(released, order, bucket):
-    files = {"a": bucket + _user("second-secret"), "b": _bucket("read") + _user()}
+    files = {"a": bucket + user_entry("second-secret"), "b": bucket_entry("read") + user_entry()}
     await released.start(files["b"])
     for node in "ab":
         await released.start(files[node], node)
@@ -149,9 +151,9 @@ async def test_finalizing_does_not_apply_the_old_file_of_one_node(released, orde
     assert await released.problems("a") == await released.problems("b") == []
 
 
-@pytest.mark.parametrize("bucket", [_bucket("none"), _PLAIN_BUCKET], ids=["none", "removed"])
+@pytest.mark.parametrize("bucket", [bucket_entry("none"), PLAIN_BUCKET], ids=["none", "removed"])
 async def test_a_policy_that_was_removed_during_an_upgrade_leaves_nothing_behind(released, bucket):
-    await released.start(_bucket("read"))
+    await released.start(bucket_entry("read"))
     for node in "ab":
         await released.start(bucket, node)
     await released.site.finish_upgrade()
@@ -163,11 +165,11 @@ async def test_a_policy_that_was_removed_during_an_upgrade_leaves_nothing_behind
 
 
 async def test_a_single_server_applies_an_edit_after_its_region_was_renamed(store):
-    await store.start(_bucket("read") + _user(), "")
-    await store.start(_bucket("read") + _user("second-secret"), "")
+    await store.start(bucket_entry("read") + user_entry(), "")
+    await store.start(bucket_entry("read") + user_entry("second-secret"), "")
 
     renamed = Store(store.site, "renamed")
-    await renamed.start(_PLAIN_BUCKET + _user("third-secret"), "")
+    await renamed.start(PLAIN_BUCKET + user_entry("third-secret"), "")
 
     assert not await renamed.may(None)
     assert not await renamed.app_may(secret="second-secret")

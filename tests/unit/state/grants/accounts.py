@@ -3,6 +3,7 @@
 import json
 
 from rucket.model.buckets.configurations import POLICY
+from rucket.service.identity.policy_principals import bind_bucket_policy
 from rucket.service.identity.service_keys import (
     KeyProperties,
     create_service_key,
@@ -96,7 +97,9 @@ class Reader:
         principal = {"AWS": self._requester().arn}
         allow = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::own/*"}
         text = json.dumps({"Statement": [{**allow, "Principal": principal}]})
-        await self.account.eu.configure(POLICY, text.encode(), "own")
+        site = self.account.eu.site
+        stored = bind_bucket_policy(site.gateway.settings, site.index, text.encode())
+        await self.account.eu.configure(POLICY, stored, "own")
 
     async def delete_user_policy(self):
         await self.account.admin.DeleteUserPolicy(**ADA, PolicyName="read")

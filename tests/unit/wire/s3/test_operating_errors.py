@@ -19,6 +19,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
     StorageFullError,
 )
+from rucket.service.settings_guard import WrongSealingKeyError
 from tests.unit.wire.app_setting import Setting
 
 _SERVICE_UNAVAILABLE = (
@@ -29,6 +30,7 @@ _SERVICE_UNAVAILABLE = (
     MajorityLostError,
     RegionUnreachableError,
     StorageFullError,
+    WrongSealingKeyError,
 )
 
 

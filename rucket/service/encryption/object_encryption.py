@@ -26,7 +26,7 @@ from rucket.model.objects.encryption import (
 from rucket.model.objects.part_lookup import derived
 from rucket.service.blob_span import BlobSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data
-from rucket.service.encryption.key_ring import MasterKey, new_data_key
+from rucket.service.encryption.key_ring import KeyOrigin, MasterKey, new_data_key
 from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket.ports.key_service import KeyService
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
-    from rucket.service.encryption.key_ring import DataKey, KeyOrigin, KeyRing
+    from rucket.service.encryption.key_ring import DataKey, KeyRing
     from rucket.service.reading import Piece
 
 _STREAM_ID_SIZE_BYTES: Final = 16
@@ -122,6 +122,12 @@ class ObjectEncryption:
     def with_wrapping(self, wrapping: Wrapping) -> ObjectEncryption:
         """Returns a new instance that uses the given master key instead of the server's own key."""
         return self._copy_with(is_enabled=True, wrapping=wrapping)
+
+    def with_kms_key_of(self, record: bytes) -> ObjectEncryption:
+        """Returns a new instance that uses the KMS key of a record. Await `load_key` first."""
+        found = decode_encryption_record(record)
+        origin = KeyOrigin(*(getattr(found, name) for name in KeyOrigin._fields))
+        return self.with_wrapping(Wrapping(self._caches.kms_keys[found.sealed_key][0], origin))
 
     def with_customer_keys(self, *keys: MasterKey) -> ObjectEncryption:
         """Returns a new instance that can also decrypt objects using a request's SSE-C keys."""

@@ -166,8 +166,7 @@ async def copy_object(
             await context.index.resolve(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
             )
-            reader.encryption = encryption_of_copy(reader.encryption, source)
-            await reader.encryption.load_key(source.encryption, context.tasks)
+            reader.encryption = await encryption_of_copy(context, reader.encryption, source)
             compresses = partial(wants_compression, context, bucket, key, plan.metadata)
             copied = await _copy_content(reader, source, content, plan, compresses)
             if copied is None:

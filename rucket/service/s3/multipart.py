@@ -389,6 +389,7 @@ async def _encrypt_part(
     )
     payload = StoredPayload(body, part.size_bytes, ())
     async with payload:
+        await context.encryption.load_key(template.encryption, context.tasks)
         stream_id, ingested = await ingest_part(
             context, name, template, payload, context.encryption
         )

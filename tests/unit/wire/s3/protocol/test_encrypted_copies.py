@@ -1,6 +1,8 @@
 """A copy of an encrypted object is encrypted, also if the request does not ask for that."""
 
+from base64 import b64encode
 from dataclasses import replace
+from hashlib import md5
 
 import pytest
 
@@ -94,15 +96,33 @@ async def test_a_part_copy_encrypts_the_earlier_and_later_parts_of_its_upload(me
     assert await read_copy(client) == ("AES256", b"before" + SECRET + b"after")
 
 
-async def test_a_copy_that_cannot_be_encrypted_is_refused():
+async def test_a_server_without_a_master_key_keeps_the_kms_key_of_the_source():
     client = await store_source("aws:kms", has_master_key=False)
+    await client.request("PUT", "/bucket/copy", b"", COPY)
+    assert await read_copy(client) == ("aws:kms", SECRET)
+
     upload = await Upload.start(client)
+    await upload.put(1, b"before")
+    await upload.copy(2)
+    await upload.complete()
+    assert await read_copy(client) == ("aws:kms", b"before" + SECRET)
 
-    refused = [await client.request("PUT", "/bucket/copy", b"", COPY), await upload.copy(1)]
-    selected = await client.request("PUT", "/bucket/copy", b"", {**COPY, HEADER: "aws:kms"})
 
-    assert [each.texts("Code") for each in refused] == [["InvalidRequest"]] * 2
-    assert selected.status == 200
+async def test_a_copy_that_nothing_can_encrypt_is_refused():
+    gateway = Setting().node.gateway
+    settings = replace(gateway.settings, customer_keys_without_tls=True)
+    client = Client(make_app(replace(gateway, settings=settings)), ALICE)
+    await client.request("PUT", "/bucket")
+    key = {"algorithm": "AES256", "key": b64encode(bytes(32)).decode()}
+    key["key-md5"] = b64encode(md5(bytes(32), usedforsecurity=False).digest()).decode()
+    own = {f"{HEADER}-customer-{name}": value for name, value in key.items()}
+    source = {name.replace("x-amz-", "x-amz-copy-source-"): value for name, value in own.items()}
+    await client.request("PUT", "/bucket/source", SECRET, own)
+
+    refused = await client.request("PUT", "/bucket/copy", b"", COPY | source)
+    selected = await client.request("PUT", "/bucket/copy", b"", COPY | source | own)
+
+    assert (refused.error_code, selected.status) == ("InvalidRequest", 200)
 
 
 async def test_a_completion_notices_that_its_upload_has_just_been_encrypted(monkeypatch):

@@ -65,10 +65,9 @@ _WAL_RESET_THRESHOLD_BYTES = 64 * 1024 * 1024
 _WAL_KEPT_BYTES = 256 * 1024 * 1024
 _WAL_SHRINK_STEP_BYTES = 256 * 1024 * 1024
 _WAL_PINNED_RATIO_MAX = 4
-"""The index stops growing a pinned WAL at this multiple of the kept size or of the rows.
-
-A backup or a checkpoint ends long before that, because it copies the rows once.
-"""
+"""A pinned WAL may grow to this multiple of the kept size or of the rows, whichever is larger."""
+_WAL_PINNED_SHARE_MAX = 0.1
+"""A pinned WAL may also grow to this share of the free space."""
 _RESTART_BACKLOG_FRAMES_MAX = 16_384
 _CHECKPOINT_PASSES_MAX = 8
 _SMALL_BACKLOG_FRAMES = 1000
@@ -432,7 +431,7 @@ class SqliteIndex(Index):
     @contextmanager
     @override
     def transaction(self) -> Iterator[SqliteRows]:
-        if self._pinned_bytes > self._pinned_bytes_max:
+        if self._is_pinned_too_long():
             raise PinnedIndexError(
                 f"a reader keeps {self._path}-wal from being reset, and the file has grown by "
                 f"{self._pinned_bytes // (1024 * 1024)} MiB. This node accepts no writes until "
@@ -555,6 +554,13 @@ class SqliteIndex(Index):
         invisible in another PID namespace.
         """
         return _WAL_PINNED_RATIO_MAX * max(self._wal_kept_bytes, self.rows_bytes)
+
+    def _is_pinned_too_long(self) -> bool:
+        """On a large disk, a slow backup must not stop the writes."""
+        if self._pinned_bytes <= self._pinned_bytes_max:
+            return False
+        free_bytes = self._disk.free_bytes(posixpath.dirname(self._path))
+        return self._pinned_bytes > _WAL_PINNED_SHARE_MAX * free_bytes
 
     def _measure_inherited_wal(self) -> None:
         """Keeps each restart from adding to a WAL that a reader of an earlier run still pins."""

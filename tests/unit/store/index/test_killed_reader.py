@@ -72,15 +72,24 @@ def test_a_pinned_wal_stops_writes_at_its_limit_until_the_reader_ends(tmp_path):
                 transaction.put(Table.META, b"key", os.urandom(MIB // 10))
             index.sync()
 
-    index = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 2)
+    class Disk(OsDisk):
+        free = 1 << 40
+
+        def free_bytes(self, _path):
+            return self.free
+
+    disk = Disk()
+    index = SqliteIndex(path, disk, wal_kept_bytes=MIB // 2)
     write(index, 40)
     with closing(SqliteIndexReader(path)) as reader:
         with reader.snapshot() as snapshot:
             snapshot.get(Table.META, b"key")
+            write(index, 40)
+            disk.free = 60 * MIB
             with closing(index), pytest.raises(PinnedIndexError, match="reboot the machine"):
                 write(index, 40)
             size_bytes = wal.stat().st_size
-            restarted = SqliteIndex(path, OsDisk(), wal_kept_bytes=MIB // 2)
+            restarted = SqliteIndex(path, disk, wal_kept_bytes=MIB // 2)
             with pytest.raises(PinnedIndexError):
                 write(restarted, 1)
             assert wal.stat().st_size == size_bytes

@@ -74,8 +74,8 @@ def _describe_disproof(context: ServiceContext, name: str) -> str:
         return (
             "The sealing key decrypts none of the stored access keys. Restore the earlier value of "
             "auth.sealing_key, or the file keys/sealing.key if the setting was never used, and "
-            "restart. If that key is lost, delete all access keys and service "
-            "keys as the root user, and restart every node."
+            "restart. If that key is lost, delete all access keys and service keys as the root "
+            "user, remove any declared keys from the settings, and restart every node."
         )
     if name not in context.settings.shared_values:
         return (

@@ -15,8 +15,8 @@ from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quo
 from rucket.service.geo.requests.peer_barriers import PeerBarriers
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.minority_reads import await_readable
-from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.settings_guard import guard_of
+from rucket.service.shared_work import SharedWork
 from rucket.state.keys.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.service.key_evidence import KmsKeyTrial
-from rucket.service.sessions.shared_work import SharedWork
+from rucket.service.shared_work import SharedWork
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -63,7 +63,7 @@ class KmsKeyCheck:
             _logger.debug("cannot check the KMS key %s yet: %s", name, error)
         if trial.disproved:
             _logger.error(
-                "the KMS key %s decrypts none of the objects under its name, so uploads with it "
+                "the KMS key %s decrypts none of the objects under its name. Uploads with it "
                 "get 503. Give storage.encryption.kms_keys the same value on all nodes and in all "
                 "regions, and restart",
                 name,

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import IDPCommunicationError, InvalidIdentityToken
 from rucket.ports.issuers import IssuerError
-from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.sessions.web_tokens import parse_key_set
+from rucket.service.shared_work import SharedWork
 
 if TYPE_CHECKING:
     from rucket.ports.clock import Clock

@@ -24,8 +24,8 @@ from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, unwrap_key, wrap_key
 from rucket.service.sessions.revocation import all_revocations, is_key_revoked
-from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.sessions.tokens import KEY_ID_SIZE_BYTES, SHARE_LINK_S_MAX
+from rucket.service.shared_work import SharedWork
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.session_kinds import SESSION_KEY, SessionKey
 from rucket.state.regions.entities import ENTITY, kind_prefix

@@ -16,7 +16,7 @@ from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.geo.membership.former_peers import unconfigured_peers
 from rucket.service.geo.progress.watermarks import received_position
 from rucket.service.geo.requests.coordination import coordinator_of
-from rucket.service.sessions.shared_work import SharedWork
+from rucket.service.shared_work import SharedWork
 from rucket.state.regions.restore_notes import may_rejoin
 
 if TYPE_CHECKING:

@@ -220,7 +220,10 @@ def _is_output_private() -> bool:
 
 
 def _print_banner(settings: Settings, credentials_command: str) -> None:
-    """Prints the startup banner with the endpoints and suggested next commands."""
+    """Prints the startup banner with the endpoints and suggested next commands.
+
+    The banner cannot promise readiness, because the comparison of the settings may end later.
+    """
     server = settings.server
     origin, setup = "the secret from your settings", ""
     if not settings.auth.has_configured_secret:
@@ -236,7 +239,7 @@ def _print_banner(settings: Settings, credentials_command: str) -> None:
         settings.console_url if settings.console.enabled else "off (turn it on with --console)"
     )
     text = f"""
-Rucket {VERSION} is ready.
+Rucket {VERSION} has started.
 
   S3 and admin API   {server.endpoint}
   web console        {console}
@@ -247,6 +250,7 @@ Rucket {VERSION} is ready.
 
   try                aws --endpoint-url {server.endpoint} s3 ls
   create a user      rucket admin user create NAME -e {server.endpoint}
+  list problems      rucket admin problems -e {server.endpoint}
   stop               Ctrl-C
 {setup}"""
     with contextlib.suppress(OSError):  # standard output may be closed

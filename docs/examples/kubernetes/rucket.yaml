@@ -301,6 +301,7 @@ data:
             """
             content = b"" if body is None else json.dumps(body).encode()
             status, response = 403, b"the Secret has no access_key and secret_key"
+            is_denied = True
             for credentials in self._known_credentials():
                 try:
                     status, response = self._send(
@@ -310,12 +311,14 @@ data:
                     raise AccessError(f"The certificate of {pod.name} is untrusted: {error}") from error
                 except (OSError, http.client.HTTPException) as error:
                     raise AdminError(f"Pod {pod.name} did not respond: {error}") from error
-                if status != 403:
+                # A pod with an outdated root key accepts no root key until the pod restarts.
+                is_denied = status == 403 or (status == 503 and b"auth.secret_key" in response)
+                if not is_denied:
                     break
             if status < 300:
                 return json.loads(response)
             detail = response.decode(errors="replace")[:500]
-            kind = {403: AccessError, 404: UnsupportedError}.get(status, AdminError)
+            kind = AccessError if is_denied else UnsupportedError if status == 404 else AdminError
             if "NoSuchNode" in detail:
                 kind = AdminError
             raise kind(f"Pod {pod.name} refused {method} {target} with HTTP {status}: {detail}")
@@ -1707,7 +1710,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 6a4060b74e892c1e5bb7278b81d2929587d6d1f8fac73ed887185b166ec91f68
+        checksum/scripts: 542ca6d2b1c7a8b9c7433fe694d3c35a2e6f6613fdfb563fcd513fea95d0523e
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

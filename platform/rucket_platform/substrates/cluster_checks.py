@@ -115,6 +115,13 @@ class RedundancyCheck:
         return time.monotonic() - self._shrunk_s < _STEADY_BACKLOG_S
 
 
+def _is_refused_by_settings(error: Exception) -> bool:
+    """Whether a node refused a request because of `admin_networks` or an outdated root key."""
+    status = getattr(error, "status", None)
+    has_outdated_key = status == HTTPStatus.SERVICE_UNAVAILABLE and "auth.secret_key" in str(error)
+    return status == HTTPStatus.FORBIDDEN or has_outdated_key
+
+
 class _Cluster:
     """A view of the cluster for the duration of a single check."""
 
@@ -130,9 +137,8 @@ class _Cluster:
             try:
                 reasons = None if admin is None else admin.run_check(check, [name])
             except (AdminApiError, ServerUnreachable) as error:
-                # A restart must stay possible, because it is how `admin_networks` is corrected.
-                is_forbidden = getattr(error, "status", None) == HTTPStatus.FORBIDDEN
-                if not (is_forbidden and check is SafetyCheck.STOP):
+                # A restart must stay possible, because it is how these settings are corrected.
+                if not (_is_refused_by_settings(error) and check is SafetyCheck.STOP):
                     failure = (f"`{check}` failed on node {queried}: {error}.",)
                 continue
             if reasons is not None:

@@ -68,6 +68,7 @@ class AdminApi:
         """
         content = b"" if body is None else json.dumps(body).encode()
         status, response = 403, b"the Secret has no access_key and secret_key"
+        is_denied = True
         for credentials in self._known_credentials():
             try:
                 status, response = self._send(
@@ -77,12 +78,14 @@ class AdminApi:
                 raise AccessError(f"The certificate of {pod.name} is untrusted: {error}") from error
             except (OSError, http.client.HTTPException) as error:
                 raise AdminError(f"Pod {pod.name} did not respond: {error}") from error
-            if status != 403:
+            # A pod with an outdated root key accepts no root key until the pod restarts.
+            is_denied = status == 403 or (status == 503 and b"auth.secret_key" in response)
+            if not is_denied:
                 break
         if status < 300:
             return json.loads(response)
         detail = response.decode(errors="replace")[:500]
-        kind = {403: AccessError, 404: UnsupportedError}.get(status, AdminError)
+        kind = AccessError if is_denied else UnsupportedError if status == 404 else AdminError
         if "NoSuchNode" in detail:
             kind = AdminError
         raise kind(f"Pod {pod.name} refused {method} {target} with HTTP {status}: {detail}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
@@ -48,6 +49,23 @@ class MonitoringFiles:
         self.status = RunFile(f"{self.run_directory}/status.json", NodeStatus, NodeStatus())
         self.samples = SampleFiles(OsDisk(), history)
         self.bucket_sizes = BucketSizeFiles(OsDisk(), posixpath.join(history, "buckets"))
+
+    def failed_kms_keys(self) -> tuple[str, ...]:
+        """Returns the KMS keys that have failed on an object since the start. This call blocks."""
+        return self._kms_failures().read()
+
+    def note_kms_failure(self, key_name: str) -> None:
+        """Adds a key to `failed_kms_keys`. This call blocks.
+
+        If two processes write at once, the next failure restores the name that was lost.
+        """
+        if key_name not in (names := self.failed_kms_keys()):
+            with suppress(FileExistsError):
+                self._kms_failures().write((*names, key_name))
+
+    def _kms_failures(self) -> RunFile[tuple[str, ...]]:
+        # A reused instance would skip a write that another process has overwritten since.
+        return RunFile(f"{self.run_directory}/kms-failures.json", tuple[str, ...], ())
 
     def respond(self, query: str) -> bytes:
         """Returns the JSON response to a `ClusterMonitoring` query. This call blocks.

@@ -141,7 +141,7 @@ DEVICE_FLAGS: Final = Layout(
 )
 # Earlier releases kept the files of the Prometheus client's multiprocess mode here.
 METRICS: Final = Layout(
-    _replaceable(r"(?:status|monitor)\.json")
+    _replaceable(r"(?:status|monitor|kms-failures)\.json")
     + r"|(?:counter|histogram|summary|gauge_[a-z]+)_[0-9]+\.db"
 )
 BACKUP_SCRATCH: Final = Layout(rf"LOCK|rows\.db{_SQLITE_SUFFIX}|{CHECKPOINT_DIRECTORY.files}")

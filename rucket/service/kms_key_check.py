@@ -68,3 +68,5 @@ class KmsKeyCheck:
                 "regions, and restart",
                 name,
             )
+            if (note_failure := self._context.encryption.note_kms_failure) is not None:
+                await self._context.tasks.run_blocking(note_failure, name)

@@ -24,7 +24,7 @@ from rucket.state.commands import (
     PutEntities,
     ResealSecrets,
 )
-from rucket.state.keys.shared_settings import SEALING_KEY, kms_setting, user_setting
+from rucket.state.keys.shared_settings import ROOT_KEY, SEALING_KEY, kms_setting, user_setting
 from rucket.state.rules.resealing import SEALED_KINDS
 
 if TYPE_CHECKING:
@@ -127,6 +127,16 @@ class SettingsGuard:
             "store or the other nodes. Restart every node with the same, correct value. `rucket "
             "admin problems` and the node's log have the details."
         )
+
+    def unknown_key_refusal(self) -> ServiceUnavailable | None:
+        """Returns the error for unknown credentials if the node has an outdated root key.
+
+        The store has only a fingerprint of the root key, so any unknown key may be the new key.
+        `rucketctl` and the chart recognize this error by the name of the setting.
+        """
+        if not self._context.settings.shared_values or self.standing().accepts_root_key():
+            return None
+        return unavailable_setting(ROOT_KEY)
 
     def allows_restart_of_next_node(self) -> bool:
         """Returns False while a changed setting is not declared yet, or if a key is wrong."""

@@ -124,6 +124,10 @@ class Standing:
         if not user.is_root:
             secret = user_setting(user.name, "secret_key")
             return self.accepts_user(user) and secret not in self.differing
+        return self.accepts_root_key()
+
+    def accepts_root_key(self) -> bool:
+        """Returns whether the node's own root key works."""
         if ROOT_KEY not in self.differing or ROOT_KEY not in self.stored.in_force:
             return True
         # An operator who has lost the old root key needs the new key to continue the rotation.

@@ -57,6 +57,7 @@ from rucket.service.open_readers import ReadAbortedError
 from rucket.service.overload.administrators import is_administrator
 from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
+from rucket.service.settings_guard import guard_of
 from rucket.service.upload_memory import MemoryCharge
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
@@ -307,7 +308,7 @@ class S3Application:
         """Returns the error that the client receives, and reports an unexpected error."""
         if isinstance(error, InvalidAccessKeyId | InvalidToken):
             # A region that is catching up may not have received the credentials yet.
-            return self._gate.refusal() or error
+            return self._gate.refusal() or guard_of(self._context).unknown_key_refusal() or error
         if isinstance(error, S3Error):
             return error
         transient_error = (

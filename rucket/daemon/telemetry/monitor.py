@@ -221,7 +221,7 @@ class Monitor:
     def _settings_problems(self) -> tuple[Problem, ...]:
         problems: list[Problem] = []
         with self._log_failures("compare the settings with the store"):
-            problems += settings_problems(self._context)
+            problems += settings_problems(self._context, self._files.failed_kms_keys())
         return tuple(problems)
 
     def _bucket_sizes(self, now_s: int) -> dict[int, BucketSize]:

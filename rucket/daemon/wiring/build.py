@@ -608,6 +608,9 @@ def _build_client(
         is_enabled=settings.storage.encryption.enabled,
         key_service=settings.storage.encryption.key_service(random),
         clock=clock,
+        note_kms_failure=(
+            None if row_versions is None else MonitoringFiles(directory, clock).note_kms_failure
+        ),
     )
     region_clients: dict[str, RegionClient] = {}
     coordinate: Callable[[ServiceContext], Commits] | None = None

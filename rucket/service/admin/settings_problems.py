@@ -8,9 +8,11 @@ from rucket.ports.monitoring import Problem, Runbook, Severity
 from rucket.service.identity.namesakes import describe_namesake
 from rucket.service.settings_guard import guard_of
 from rucket.service.settings_standing import CHANGE_S_MAX
-from rucket.state.keys.shared_settings import SEALING_KEY, encrypts_data
+from rucket.state.keys.shared_settings import SEALING_KEY, encrypts_data, kms_key_name, kms_setting
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rucket.service.context import ServiceContext
     from rucket.service.settings_standing import Standing
 
@@ -28,11 +30,30 @@ _NAMESAKE_RUNBOOK: Final = Runbook(
     ("Give the user a `canonical_id` or another name in the settings of every node, and restart.",),
     "docs/guides/permissions.md#reusing-the-name-of-a-configured-user",
 )
+_FAILED_KEY_RUNBOOK: Final = Runbook(
+    (
+        "Compare storage.encryption.kms_keys in all regions.",
+        "In the region with the wrong key, download the objects that were written with that key.",
+        "Restart all nodes of that region with the right key, and upload those objects again.",
+    ),
+    "docs/guides/encryption.md#sse-kms",
+)
+_KMS_REPLACEMENT: Final = (
+    "To replace a key that no object uses, remove the name from every node in one rolling restart, "
+    "starting with this node, and add the new key in a second rolling restart."
+)
 _PLAIN_VALUES: Final = ("audit", "cluster.", "server.", "storage.encryption.enabled")
 
 
-def settings_problems(context: ServiceContext) -> tuple[Problem, ...]:
-    """Returns a problem for each setting of this node that is not in force."""
+def settings_problems(
+    context: ServiceContext, failed_kms_keys: Iterable[str] = ()
+) -> tuple[Problem, ...]:
+    """Returns a problem for each setting of this node that is not in force.
+
+    Args:
+        failed_kms_keys: The KMS keys that have failed on an object. Such a key closes nothing,
+            because the region that wrote the object may be the one with the wrong key.
+    """
     guard = guard_of(context)
     standing, contradictions = guard.standing(), guard.contradictions()
     names = {*contradictions, *standing.disproved}
@@ -66,6 +87,24 @@ def settings_problems(context: ServiceContext) -> tuple[Problem, ...]:
                 runbook=_NAMESAKE_RUNBOOK if name in namesakes else _RUNBOOK,
             )
         )
+    failed = set(map(kms_setting, failed_kms_keys)).intersection(context.settings.shared_values)
+    problems.extend(
+        Problem(
+            name=SETTINGS_DIFFER,
+            severity=Severity.CRITICAL,
+            is_confirmed=True,
+            summary=f"{subject} cannot decrypt objects with its {name}",
+            description=(
+                "Some objects were encrypted with another key of this name, or their metadata is "
+                "damaged. Requests for those objects get 500. This problem is listed until the "
+                "node restarts."
+            ),
+            node=node,
+            since_ms=None,
+            runbook=_FAILED_KEY_RUNBOOK,
+        )
+        for name in sorted(failed - names)
+    )
     return tuple(problems)
 
 
@@ -107,7 +146,8 @@ def _describe_difference(
     else:
         facts = f"Another value is in force, as on {others}."
     if encrypts_data(name) and own and in_force:
-        return f"{facts} Restart this node with the key that is in force."
+        advice = f"{facts} Restart this node with the key that is in force."
+        return f"{advice} {_KMS_REPLACEMENT}" if kms_key_name(name) else advice
     advice = (
         "Restart this node with the value that is in force, or change the setting everywhere by "
         "restarting the other nodes one at a time with this node's value."

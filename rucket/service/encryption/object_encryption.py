@@ -30,7 +30,7 @@ from rucket.service.encryption.key_ring import KeyOrigin, MasterKey, new_data_ke
 from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rucket.model.records import Content, Extent, ObjectMetadata, Stream
     from rucket.ports.clock import Clock
@@ -76,6 +76,7 @@ class ObjectEncryption:
     Args:
         is_enabled: Whether new objects are encrypted. Requires a key ring.
         clock: Limits how long keys from the KMS are cached. Without it, every read needs the KMS.
+        note_kms_failure: Receives the name of a KMS key that fails on an object. The call blocks.
     """
 
     __slots__ = (
@@ -86,6 +87,7 @@ class ObjectEncryption:
         "_wrapping",
         "is_enabled",
         "key_service",
+        "note_kms_failure",
     )
 
     def __init__(
@@ -95,11 +97,13 @@ class ObjectEncryption:
         is_enabled: bool = False,
         key_service: KeyService | None = None,
         clock: Clock | None = None,
+        note_kms_failure: Callable[[str], None] | None = None,
     ) -> None:
         assert ring is not None or not is_enabled, "encryption by default requires a master key"
         self._ring = ring
         self.is_enabled = is_enabled
         self.key_service = key_service
+        self.note_kms_failure = note_kms_failure
         self._clock = clock
         self._caches = _KeyCaches()
         self._wrapping: Wrapping | None = None
@@ -142,6 +146,7 @@ class ObjectEncryption:
     ) -> ObjectEncryption:
         other = ObjectEncryption(self._ring, key_service=self.key_service, clock=self._clock)
         other.is_enabled = is_enabled
+        other.note_kms_failure = self.note_kms_failure
         other._caches = self._caches
         other._wrapping = wrapping
         other._customer_keys = {**self._customer_keys, **{key.key_id: key for key in keys}}
@@ -165,9 +170,14 @@ class ObjectEncryption:
             return
         if self.key_service is None:
             raise KMSNotFoundException(f"Key '{found.kms_key_id}' does not exist")
-        key = await tasks.run_blocking(
-            self.key_service.decrypt_key, found.kms_key_id, found.sealed_key, found.context
-        )
+        try:
+            key = await tasks.run_blocking(
+                self.key_service.decrypt_key, found.kms_key_id, found.sealed_key, found.context
+            )
+        except CorruptionError:
+            if self.note_kms_failure is not None:
+                await tasks.run_blocking(self.note_kms_failure, found.kms_key_id)
+            raise
         self.cache_kms_key(found.sealed_key, MasterKey(key))
 
     def cache_kms_key(self, sealed_key: bytes, key: MasterKey) -> None:

@@ -40,6 +40,8 @@ from rucket.state.apply import apply_entries
 from rucket.state.keys.shared_settings import shared_settings
 from rucket.state.outcomes import Committed, RecentOutcomes
 from rucket.state.rows import find_user
+from rucket.wire.app import make_app
+from tests.unit.in_process_client import Client
 from tests.unit.service.world import OWNER_ID, DirectCommits, World
 
 NAMES = ("a", "b", "c")
@@ -232,6 +234,18 @@ def test_a_kms_key_is_added_and_removed_one_node_at_a_time():
     assert not any(map(store.problems, NAMES))
 
 
+def test_the_advice_replaces_an_unused_kms_key_while_every_node_stays_ready():
+    store = Store().start(kms=[TYPO]).start("c", kms=[RIGHT])
+    assert store.serving() == "ab"
+    assert "remove the name from every node" in store.problems("c")
+
+    for kms in ([], [RIGHT]):
+        for name in "cba":
+            assert store.start(name, kms=kms).serving() == "abc"
+    assert all(map(store.may_encrypt, NAMES))
+    assert not any(map(store.problems, NAMES))
+
+
 def test_a_node_that_drops_a_kms_key_with_objects_does_not_serve():
     store = Store().start(kms=[RIGHT])
     store.put_encrypted("object", RIGHT)
@@ -313,6 +327,26 @@ def test_the_root_key_rotates_while_every_node_stays_ready(names):
         assert store.accepting("root", "next-secret") == names[:count]
         has_changed = count > len(names) // 2
         assert store.accepting("root", "root-secret") == ("" if has_changed else names[count:])
+
+
+@pytest.mark.parametrize("key_id", ["root", "root-2"])
+@pytest.mark.parametrize("path", ["/", "/_cluster/ok-to-stop"])
+def test_the_last_node_of_a_rotation_responds_with_503_to_the_new_root_key(key_id, path):
+    store, key = Store().start(), {"access_key": key_id, "secret_key": "next-secret"}
+
+    def response_of_last_node():
+        client = Client(make_app(store.nodes["c"]), store.nodes["a"].settings.users[0])
+        client.now_ms = store.gateway.clock.wall_ms()
+        return store.run(client.request("GET", path))
+
+    store.start("a", **key)
+    assert response_of_last_node().status == 403
+
+    store.start("b", **key)
+    response = response_of_last_node()
+    assert response.status == 503
+    assert b"auth.secret_key" in response.body
+    assert store.serving() == "abc"
 
 
 def test_an_old_file_does_not_bring_back_a_replaced_root_key():

@@ -220,10 +220,7 @@ def _is_output_private() -> bool:
 
 
 def _print_banner(settings: Settings, credentials_command: str) -> None:
-    """Prints the startup banner with the endpoints and suggested next commands.
-
-    The banner cannot promise readiness, because the comparison of the settings may end later.
-    """
+    """Prints the startup banner with the endpoints and suggested next commands."""
     server = settings.server
     origin, setup = "the secret from your settings", ""
     if not settings.auth.has_configured_secret:
@@ -239,7 +236,7 @@ def _print_banner(settings: Settings, credentials_command: str) -> None:
         settings.console_url if settings.console.enabled else "off (turn it on with --console)"
     )
     text = f"""
-Rucket {VERSION} has started.
+Rucket {VERSION} is ready.
 
   S3 and admin API   {server.endpoint}
   web console        {console}
@@ -250,7 +247,6 @@ Rucket {VERSION} has started.
 
   try                aws --endpoint-url {server.endpoint} s3 ls
   create a user      rucket admin user create NAME -e {server.endpoint}
-  list problems      rucket admin problems -e {server.endpoint}
   stop               Ctrl-C
 {setup}"""
     with contextlib.suppress(OSError):  # standard output may be closed

@@ -93,7 +93,7 @@ def test_no_secret_can_be_asked_of_the_engine(plan: PlanMaker, engine: DockerCli
     def log() -> str:
         return Terminal(plan().directory).type(f"docker logs {container.name}").all
 
-    wait_until(lambda: "S3 and admin API" in log(), timeout_s=60, description="the banner")
+    wait_until(lambda: " is ready." in log(), timeout_s=60, description="the server's greeting")
     assert str(container.name).startswith("rucket-eu-eu-1-")
     assert _SECRET in config.read_text()
     assert stat.S_IMODE(config.stat().st_mode) == 0o600

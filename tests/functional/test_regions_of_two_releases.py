@@ -87,20 +87,10 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
         await_both("Inactive", READ_IAM)
 
 
-@pytest.mark.parametrize(
-    ("commit", "version", "old_name"),
-    [
-        pytest.param("1e9dd9d", 6, NAMES[0], marks=pytest.mark.slow),
-        pytest.param("1e9dd9d", 6, NAMES[1], marks=pytest.mark.slow),
-        ("5abf365", 7, NAMES[0]),
-        pytest.param("5abf365", 7, NAMES[1], marks=pytest.mark.slow),
-    ],
-)
-def test_regions_replicate_in_both_directions_during_an_upgrade(
-    tmp_path, commit, version, old_name
-):
+@pytest.mark.parametrize("old_name", [NAMES[0], pytest.param(NAMES[1], marks=pytest.mark.slow)])
+def test_regions_replicate_in_both_directions_during_an_upgrade(tmp_path, old_name):
     (source := tmp_path / "released").mkdir()
-    unpack_release(source, commit)
+    unpack_release(source, "8492525")
     regions = Regions(tmp_path)
     old = regions.servers[old_name]
     old.command = (sys.executable, "-P", "-m", "rucket")
@@ -130,7 +120,7 @@ def test_regions_replicate_in_both_directions_during_an_upgrade(
         first.create_bucket(Bucket="shared", ObjectLockEnabledForBucket=True)
         first.put_object(Bucket="shared", Key="first", Body=b"")
         regions.await_same("shared")
-        assert json.loads((old.data_dir / "rucket.json").read_text())["format_version"] == version
+        assert json.loads((old.data_dir / "rucket.json").read_text())["format_version"] == 9
         exchange("mixed")
 
         old.stop()

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from rucket.jobs.regions.withholding import supported_changes
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
@@ -206,7 +207,7 @@ class ComparisonPass:
         began_hlc = self.report.sender_hlc
         changes = [
             BucketChange(each.name, began_hlc) if isinstance(each, BucketChange) else each
-            for each in candidates
+            for each in await self._without_withheld(candidates)
         ]
         if changes and isinstance(changes[0], VersionChange):
             changes.reverse()  # Oldest first, because lifecycle rules remove a lone delete marker.
@@ -214,6 +215,14 @@ class ComparisonPass:
             offered = await self._build(changes, with_data=False)
             await self._reconcile_batch(changes[: offered.change_count], offered)
             changes = changes[offered.change_count :]
+
+    async def _without_withheld(self, changes: Sequence[Change]) -> Sequence[Change]:
+        """Leaves out the entities that the stream sends only after the peer's upgrade."""
+        if not any(isinstance(each, EntityChange) for each in changes):
+            return changes
+        ports = self._ports
+        peer = await ports.tasks.run_blocking(ports.peer.handshake, ports.context.settings.region)
+        return supported_changes(changes, peer.cluster_version)
 
     async def _reconcile_batch(self, changes: Sequence[Change], offered: OutgoingBatch) -> None:
         sources = set(offered.sources)

@@ -24,6 +24,16 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 
+def supported_changes(changes: Sequence[Change], peer_version: int) -> list[Change]:
+    """Returns the changes that a region with this cluster version can store."""
+    return [
+        change
+        for change in changes
+        if not isinstance(change, EntityChange)
+        or KINDS[change.key.kind].since_version <= peer_version
+    ]
+
+
 class Withholding:
     """Tracks the cluster version at which one stream first withheld entities."""
 
@@ -54,12 +64,7 @@ class Withholding:
                 f"region {self._ports.other.name} cannot store imported objects. Upgrade that "
                 "region and finalize the upgrade"
             )
-        supported = [
-            change
-            for change in changes
-            if not isinstance(change, EntityChange)
-            or KINDS[change.key.kind].since_version <= peer_version
-        ]
+        supported = supported_changes(changes, peer_version)
         recorded = self._at_version
         if len(supported) < len(changes) and (recorded is None or recorded > peer_version):
             await self._ports.commit_notes(WITHHELD.update(peer_version))

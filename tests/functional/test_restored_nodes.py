@@ -85,12 +85,13 @@ def _keys(cluster: Cluster, name: str) -> set[str]:
     return {each["Key"] for each in listed["Contents"]}
 
 
-def _damage_log(server: RucketProcess) -> tuple[Path, bytes]:
-    """Where it is, and what was there."""
-    (path,) = server.data_dir.glob("wal/*.wal")
-    content = path.read_bytes()
-    path.write_bytes(b"?" * 4096)
-    return path, content
+def _damage_log(server: RucketProcess) -> dict[Path, bytes]:
+    """Overwrites all segments, and returns their former contents."""
+    contents = {path: path.read_bytes() for path in server.data_dir.glob("wal/*.wal")}
+    assert contents
+    for path in contents:
+        path.write_bytes(b"?" * 4096)
+    return contents
 
 
 def test_a_server_with_a_damaged_log_is_filled_by_the_others(cluster: Cluster) -> None:
@@ -138,16 +139,17 @@ def test_two_damaged_servers_wait_as_they_are(cluster: Cluster) -> None:
     cluster.client("one").put_object(Bucket="shared", Key="before", Body=b"x")
     first.stop()
     second.stop()
-    path, content = _damage_log(first)
+    contents = _damage_log(first)
     _damage_log(second)
 
     first.spawn()
     second.spawn()
     for server in (first, second):
         wait_until(lambda it=server: "Nothing was changed" in it.log_tail(20), "it waits")
-    assert path.read_bytes() == b"?" * 4096
+    assert {path.read_bytes() for path in contents} == {b"?" * 4096}
     first.stop()
-    path.write_bytes(content)
+    for path, content in contents.items():
+        path.write_bytes(content)
     first.start()
 
     second.wait_ready()

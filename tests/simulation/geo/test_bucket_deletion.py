@@ -2,6 +2,7 @@
 
 import pytest
 
+from rucket.model.messages.region_messages import Batch, SentVersion, decode_message
 from rucket.model.records import NULL_VERSION
 from rucket.state.versions.tombstones import find_tombstone
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
@@ -16,6 +17,12 @@ def stalled_streams_leave_regions_reachable(monkeypatch):
 
 async def statuses(regions, request):
     return [(await regions.send(name, request)).status for name in NAMES]
+
+
+def carries_a_version(request):
+    is_batch = request.raw_path.endswith(b"/changes")
+    changes = decode_message(request.body, Batch).changes if is_batch else ()
+    return any(isinstance(each, SentVersion) for each in changes)
 
 
 async def fill(regions, count):
@@ -78,14 +85,24 @@ def test_a_delete_marker_in_another_region_prevents_the_deletion():
 def test_a_deleted_version_in_transit_does_not_restore_the_bucket():
     async def story(regions):
         await fill(regions, 0)
-        regions.streams.cut = {("us", "ap"), ("eu", "ap"), ("eu", "us")}
+        regions.streams.cut = {("us", "ap"), ("eu", "ap")}
+        deliver = regions.streams.request
+
+        async def lose_the_confirmation(source, target, request):
+            if target == "eu" and carries_a_version(request):
+                regions.streams.cut.add(("eu", "us"))
+            return await deliver(source, target, request)
+
+        regions.streams.request = lose_the_confirmation
         await regions.do("us", "PUT /bucket/key", "data")
         while (await regions.send("eu", "HEAD /bucket/key")).status != 200:
             await regions.tasks.sleep(0.1)
+        assert ("eu", "us") in regions.streams.cut
         await regions.do("eu", "DELETE /bucket/key")
 
         await regions.do("eu", "DELETE /bucket")
 
+        regions.streams.request = deliver
         await regions.converge()
         assert await statuses(regions, "HEAD /bucket") == [404] * 3
 

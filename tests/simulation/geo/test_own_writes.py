@@ -197,15 +197,15 @@ def test_a_client_sees_each_of_its_changes_at_once(consistency: str, reads: str)
 
 
 @pytest.mark.parametrize("reads", ["LocalFirst", "Any", "HomeRegion"])
-def test_an_object_that_was_read_from_another_region_can_be_changed(reads: str) -> None:
+def test_an_object_that_was_read_from_another_region_can_be_changed(reads, monkeypatch):
     """The region fetches the object first. Otherwise a delete would be acknowledged and lost."""
+    # Reads skip a region that the stream cannot reach, but here the streams only lag.
+    monkeypatch.setattr("rucket.service.geo.sending.reachability.UNREACHABLE", "never")
 
     async def story(regions: CoordinatedRegions) -> None:
         await regions.create_bucket("far", "Regional", reads)
         await regions.converge()
         regions.stall_replication()
-        if reads != "HomeRegion":  # These reads skip a region that the stream cannot reach.
-            regions.streams.cut.discard(("us", "eu"))
         for key in ("deleted", "tagged", "source"):
             await regions.do("eu", f"PUT /far/{key}", key)
             await regions.do("us", f"HEAD /far/{key}")

@@ -93,7 +93,9 @@ def test_a_key_cannot_forge_a_line_in_the_reports_of_losses_and_rows(monkeypatch
 
     devices.forget("disk", yes=True, common=CommonOptions())
     index._print_row(None, None, (b"", b""), Format.TEXT)
-    restore._print_restored(SimpleNamespace(name="b"), RestoreReport(problems=[key]))
+    restore._print_restored(
+        SimpleNamespace(name="b", wrapped_keys=None), RestoreReport(problems=[key])
+    )
 
     output = capsys.readouterr().out
     assert (output.count("\nforged"), output.count(r"a\nforged")) == (0, 3)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import RAW, Note, unsigned
+from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -56,3 +57,11 @@ def are_guarantees_in_force(snapshot: Snapshot, other_regions: Collection[str]) 
         and cluster_version(snapshot) >= GUARANTEES_VERSION
         and not regions_without_guarantees(snapshot, other_regions)
     )
+
+
+def has_joined_peers(snapshot: Snapshot, other_regions: Collection[str]) -> bool:
+    """Returns whether this region has peers and has joined them.
+
+    Until it has joined, its buckets and identities are unrelated to those of the other regions.
+    """
+    return bool(other_regions) and bool(joined_region_name(snapshot))

@@ -24,7 +24,6 @@ jobs:
           - integrations
           - kubernetes
           - release
-          - simulators-anomalies
           - simulators-cluster
           - simulators-consensus
           - simulators-database

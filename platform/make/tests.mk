@@ -32,10 +32,6 @@ search: .venv/installed ## Run the property tests and fuzz the decoders with new
 simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 SIMULATOR=product for a long run)
 	@$(if $(SEEDS),.venv/bin/python -m tests.simulation$(SIMULATOR:%=.%) $(SEEDS),$(PYTEST) tests/simulation/$(SIMULATOR))
 
-.PHONY: anomalies
-anomalies: .venv/installed ## Show that the guarantee checker finds the known anomalies of release 0.6.0 from random seeds (SEEDS=0..1000)
-	@.venv/bin/python -m tests.simulation.guarantees.on_release $(SEEDS)
-
 .PHONY: storage
 storage: .venv/installed ## Test storage against power cuts, mutations and bit rot (EXHAUSTIVE=1 runs every case)
 	@$(if $(EXHAUSTIVE),RUCKET_STORAGE_EXHAUSTIVE=1) $(PYTEST) tests/storage

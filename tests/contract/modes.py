@@ -3,7 +3,6 @@
 import json
 import os
 import random
-import sys
 from contextlib import closing, suppress
 from functools import partial
 from http.client import HTTPConnection
@@ -11,8 +10,7 @@ from http.client import HTTPConnection
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket.model.feature_versions import COMPRESSION_VERSION
-from tests.functional.previous_release import unpack_release
+from tests.functional.previous_release import VERSION_BEFORE, run_release, unpack_release
 from tests.support.clients import boto_client
 from tests.support.cluster import QUICK_REBALANCING, Cluster
 from tests.support.forked_rucket import run_rucket
@@ -28,7 +26,6 @@ SIZES = INLINE, SMALL, LARGE = 1000, 100_000, 1_500_000
 TEXT_SIZES = SMALL_TEXT, LARGE_TEXT = 200_000, 3_000_000
 """Objects of these sizes compress to a half, so that the larger one is still erasure-coded."""
 MASTER_KEY = "5a" * 32
-LAST_RELEASE, EARLIER_RELEASE = "b32f4d4", "3a9c29a"
 WAIT_S = 120.0
 FAILURES = (BotoCoreError, ClientError)
 
@@ -101,26 +98,25 @@ class Deployment:
         self.retry(lambda: self.client().create_bucket(Bucket=BUCKET))
         self.write()
         self.write(3, ServerSideEncryption="AES256")
-        if compresses := "compression" in self.entry.config["storage"]:
-            wait_until(self._can_compress, self.entry.log_tail, WAIT_S)
+        if self.entry.command:
+            wait_until(self._has_raised_version, self.entry.log_tail, WAIT_S)
         for name, size_bytes, options in (
             ("small", SMALL_TEXT, {}),
             ("large", LARGE_TEXT, {}),
             ("encrypted", LARGE_TEXT, {"ServerSideEncryption": "AES256"}),
         ):
             self.retry(partial(self._put_once, f"text-{name}", size_bytes, options))
-        if compresses:
-            self.await_compressed()
+        self.await_compressed()
         iam = self.client("iam")
         iam.create_user(UserName="carol")
         key = iam.create_access_key(UserName="carol")["AccessKey"]
         self.user = Credentials("carol", key["AccessKeyId"], key["SecretAccessKey"])
 
-    def _can_compress(self):
-        """A new cluster activates the newest version about a second after its first election."""
+    def _has_raised_version(self):
+        """A new cluster of release 0.7.0 compresses only a second after its first election."""
         result = self.run("cluster", "status", "--format", "json")
         version = json.loads(result.stdout or "{}").get("cluster_version", 0)
-        return version >= COMPRESSION_VERSION or "standalone server" in result.stderr
+        return version >= VERSION_BEFORE or "standalone server" in result.stderr
 
     def restart(self):
         """Restarts the servers one at a time, with their current settings."""
@@ -138,22 +134,19 @@ class Deployment:
         """Returns an empty deployment that has only the settings that the operator wrote."""
         return type(self)(self.directory.with_name("second"), self.stack)
 
-    def use_release(self, commit):
-        """Selects the code for the next start. None selects the current code."""
+    def use_previous_release(self):
+        """Selects the previous release for the next start."""
+        (source := self.directory / "released").mkdir()
+        unpack_release(source)
         for server in self.servers:
-            self._use_release(server, commit)
+            run_release(server, source)
+            server.timers = {}
 
-    def _use_release(self, server, commit):
-        source = self.directory / "released"
-        if commit and not source.exists():
-            source.mkdir()
-            unpack_release(source, commit)
-        server.command = commit and (sys.executable, "-m", "rucket")
-        server.environment = {"PYTHONPATH": str(source)} if commit else {}
-        server.timers = {} if commit else dict(_TIMERS)
-        server.config["storage"]["compression"] = _COMPRESSION
-        if commit:
-            del server.config["storage"]["compression"]
+    def use_current_code(self):
+        """Selects the current code for the next start."""
+        for server in self.servers:
+            run_release(server, None)
+            server.timers = dict(_TIMERS)
 
     # --- what clients see ---------------------------------------------------------------------
 
@@ -326,8 +319,6 @@ class Machine(Deployment):
         self.entry.stop()
         del config["storage"]["devices"]
         config["machine"] = {"disks": [str(each.path) for each in self.disks], "convert": True}
-        if self.entry.command:  # Release 0.5.0 waits this long before it re-encodes.
-            config["cluster"] = {"out_after_s": 5}
         self.entry.start(ready_timeout_s=WAIT_S)
 
     def successor(self):

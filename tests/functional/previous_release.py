@@ -5,11 +5,12 @@ from __future__ import annotations
 import itertools
 import os
 import subprocess
+import sys
 import tempfile
 import threading
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -18,9 +19,12 @@ from tests.support.cluster import NAMES, Cluster
 from tests.support.paths import REPOSITORY
 from tests.support.polling import wait_until
 
-BEFORE = "503679c"
-"""The oldest release from which these tests upgrade a cluster."""
-VERSION_BEFORE = 3
+if TYPE_CHECKING:
+    from tests.support.server import RucketProcess
+
+BEFORE = "8492525"
+"""The commit of the previous release, which is the only release that runs beside this code."""
+VERSION_BEFORE = 9
 """The newest cluster version of that release."""
 SIZES = (10, 20_000, 1_200_000)
 PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted nodes need
@@ -43,10 +47,18 @@ def unpack_release(directory: Path, commit: str = BEFORE) -> None:
     (directory / "rucket").symlink_to(cached / "rucket")
 
 
-def await_version_before(cluster: Cluster, version: int = VERSION_BEFORE) -> None:
+def run_release(server: RucketProcess, source: Path | None, **environment: str) -> None:
+    """Selects the source for a server's next start. None selects the current code."""
+    server.command = (sys.executable, "-P", "-m", "rucket") if source else None
+    server.environment = dict(environment)
+    if source:
+        server.environment["PYTHONPATH"] = str(source)
+
+
+def await_version_before(cluster: Cluster) -> None:
     """Waits until a new cluster of the previous release has raised its cluster version."""
     wait_until(
-        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {version},
+        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {VERSION_BEFORE},
         "the previous release has raised the cluster version",
     )
 

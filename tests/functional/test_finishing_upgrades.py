@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import sys
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,6 +20,7 @@ from tests.functional.previous_release import (
     Writer,
     await_version_before,
     check_objects,
+    run_release,
     unpack_release,
 )
 from tests.support.clients import client_of
@@ -66,14 +66,6 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
         assert before in text
         path.write_text(text.replace(before, after))
     return directory
-
-
-def run_release(server: RucketProcess, source: Path | None, **environment: str) -> None:
-    """Has a server run another release from its next start on; None is this one."""
-    server.command = (sys.executable, "-m", "rucket") if source else None
-    server.environment = dict(environment)
-    if source:
-        server.environment["PYTHONPATH"] = str(source)
 
 
 def finish(server: RucketProcess, *options: str) -> subprocess.CompletedProcess[str]:

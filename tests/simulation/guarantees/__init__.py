@@ -3,7 +3,6 @@
     python -m tests.simulation.guarantees 0..1000 --quiet  # seeded runs
     python -m tests.simulation.guarantees --replay 17  # every request, cut and log line of one run
     python -m tests.simulation.guarantees 0..50 --story settings  # only one story
-    make anomalies  # the same seeds against release 0.6.0
 
 A seed runs three *stories* concurrently, on two or three regions that are 100 ms apart. Each story
 has its own buckets and identities. Its client switches regions between dependent requests, repeats
@@ -32,8 +31,7 @@ busy machine with two cores.
 Reading a breach
 ----------------
 
-A breach names its guarantee, and lists the requests that show it with their times in seconds. This
-breach is from release 0.6.0:
+A breach names its guarantee, and lists the requests that show it with their times in seconds:
 
     guarantee 2: a key shows a change that an acknowledged change followed
       16.446..16.485 eu: PutObject s-objects1/e = w24 tags=red acl=public -> 200

@@ -77,7 +77,7 @@ class _RegionServer(RegionMixin):
         return context
 
     def _start_gate(self, gateway):
-        coordination.start_gate(gateway)  # The server of 0.6.0 has no gate, and never calls this.
+        coordination.start_gate(gateway)
 
     def _make_gateway(self, process, devices=None):
         index = self.whole_index(process)

@@ -8,7 +8,6 @@ which takes precedence.
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 import sys
@@ -31,9 +30,7 @@ def _setting(server: dict[str, object], key: str) -> str | None:
 def main() -> int:
     """Probe the server once and return the exit code."""
     try:
-        content = _SETTINGS.read_bytes()
-        text = content.decode(json.detect_encoding(content)).replace("\r", "\n")
-        server = tomllib.loads(text).get("server", {})
+        server = tomllib.loads(_SETTINGS.read_text("utf-8-sig")).get("server", {})
     except (OSError, ValueError):
         server = {}
     bind, uses_tls = _setting(server, "bind"), _setting(server, "tls_cert") is not None

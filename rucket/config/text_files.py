@@ -1,14 +1,10 @@
-"""Reads configuration text files, regardless of the editor or operating system that saved them.
+"""Reads configuration files, which are UTF-8 with an optional byte order mark and any line ending.
 
-Files may be UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and may use any line
-ending. A file in a legacy code page is rejected, because guessing the encoding could alter secrets
-and names. Error messages name the file and line but never quote content, which could be a secret.
+Error messages name the file and line but never quote content, which could be a secret.
 """
 
 from __future__ import annotations
 
-import codecs
-import json
 import re
 import tomllib
 import unicodedata
@@ -20,8 +16,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 TEXT_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-_CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
+# An undecodable byte, or the NUL that UTF-16 has beside each ASCII character.
+_NOT_UTF_8: Final = re.compile("[\0\udc80-\udcff]")
 _ERROR_LINE: Final = re.compile(r"\(at line (\d+), ")
 # Characters that word processors and web pages substitute for quotes, spaces and hyphens.
 _TYPOGRAPHIC_CHARACTER: Final = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
@@ -31,31 +28,24 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     """Reads a text file and converts its line endings to Unix style.
 
     Raises:
-        ConfigurationError: the file is unreadable, too large, or not in the detected encoding.
+        ConfigurationError: the file is unreadable, too large, or not UTF-8.
     """
-    content = b""
     try:
-        with path.open("rb") as file:
-            # Read in chunks, because a single read would allocate the maximum size.
-            while len(content) <= size_bytes_max and (chunk := file.read(_CHUNK_SIZE_BYTES)):
-                content += chunk
+        with path.open(encoding="utf-8-sig", errors="surrogateescape") as file:
+            text = file.read(size_bytes_max + 1)
     except OSError as error:
         raise ConfigurationError(f"{path} can't be read: {error.strerror}") from error
-    if len(content) > size_bytes_max:
+    if len(text) > size_bytes_max:
         raise ConfigurationError(
             f"{path} is larger than {size_bytes_max:,} bytes: check that it is the right file"
         )
-    content = content.removeprefix(codecs.BOM_UTF8)
-    encoding = json.detect_encoding(content)  # uses the other byte order marks and NUL patterns
-    try:
-        text = content.decode(encoding)
-    except UnicodeDecodeError as error:
-        line = content[: error.start].decode(encoding, errors="ignore").count("\n") + 1
+    if invalid := _NOT_UTF_8.search(text):
+        line = text.count("\n", 0, invalid.start()) + 1
         raise ConfigurationError(
-            f"{path}, line {line}: the file is not valid {encoding.upper()}. It may have been "
-            "saved in another encoding, such as Windows-1252. Save the file as UTF-8"
-        ) from None
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+            f"{path}, line {line}: the file is not valid UTF-8. It may have been saved in another "
+            "encoding, such as UTF-16 or Windows-1252. Save the file as UTF-8"
+        )
+    return text
 
 
 def parse_toml(text: str, path: Path) -> dict[str, Any]:

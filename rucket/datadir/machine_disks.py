@@ -11,7 +11,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import threading
 from collections import Counter
@@ -128,10 +127,8 @@ def _read_uncached(file: Path) -> bytes:
 
 
 def _read_confirmation(file: Path) -> str:
-    with file.open("rb") as stream:
-        text = stream.read(_CONFIRMATION_SIZE_BYTES_MAX)
-    is_utf16 = text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return text.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").strip()
+    with file.open(encoding="utf-8-sig", errors="replace") as stream:
+        return stream.read(_CONFIRMATION_SIZE_BYTES_MAX).strip()
 
 
 def _require_writable(file: Path) -> None:

@@ -19,7 +19,7 @@ from rucket_platform.settings_file.bucket_settings import read_bucket_settings, 
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.s3_documents import checking
 from rucket_platform.settings_file.stack_errors import topology_error
-from rucket_platform.settings_file.text_file import read_text, with_unix_lines
+from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.settings_file.top_level import (
     Declaration,
     declared_buckets,
@@ -174,7 +174,7 @@ def _pem(text: str | None, path: str) -> str | None:
         return None
     text = text.removeprefix("\ufeff")  # piped from a file with a byte order mark
     if text.lstrip().startswith(_PEM):
-        return with_unix_lines(text)
+        return text.replace("\r\n", "\n").replace("\r", "\n")
     if "\n" in text or "\0" in text:
         # This may be a damaged private key, so the message must not repeat it as a file name.
         raise TopologyError(

@@ -1,14 +1,10 @@
-"""Reads user-edited text files in the encodings that common editors produce.
+"""Reads user-edited files, which are UTF-8 with an optional byte order mark and any line ending.
 
-UTF-8, UTF-16 and UTF-32 are accepted, with or without a byte order mark and with any line endings.
-Legacy code pages are rejected, because guessing the encoding could corrupt secrets and names. Error
-messages give the file and line, but never quote content that could be a secret.
+Error messages give the file and line, but never quote content that could be a secret.
 """
 
 from __future__ import annotations
 
-import codecs
-import json
 import re
 import tomllib
 import unicodedata
@@ -19,6 +15,8 @@ from rucket_platform.errors import UnreadableFile
 if TYPE_CHECKING:
     from pathlib import Path
 
+# An undecodable byte, or the NUL that UTF-16 has beside each ASCII character.
+_NOT_UTF_8 = re.compile("[\0\udc80-\udcff]")
 _ERROR_LINE = re.compile(r"\(at line (\d+), ")
 # Typographic quotes, spaces and hyphens that word processors and web pages substitute.
 _TYPOGRAPHIC_CHARACTER = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
@@ -31,40 +29,16 @@ def read_text(path: Path) -> str:
         UnreadableFile: The file cannot be read or decoded.
     """
     try:
-        content = path.read_bytes()
+        text = path.read_text("utf-8-sig", errors="surrogateescape")
     except OSError as error:
         raise UnreadableFile(f"{path} can't be read: {error.strerror}") from error
-    content = content.removeprefix(codecs.BOM_UTF8)
-    encoding = json.detect_encoding(content)  # Uses other byte order marks and NUL patterns.
-    try:
-        text = content.decode(encoding)
-    except UnicodeDecodeError as error:
-        line = content[: error.start].decode(encoding, errors="ignore").count("\n") + 1
+    if invalid := _NOT_UTF_8.search(text):
+        line = text.count("\n", 0, invalid.start()) + 1
         raise UnreadableFile(
-            f"{path}, line {line}: the file is not valid {encoding.upper()}. It may have been "
-            "saved in another encoding, such as Windows-1252. Save the file as UTF-8."
-        ) from None
-    return with_unix_lines(text)
-
-
-def check_stack_file_encoding(path: Path) -> None:
-    """Check a stack file's encoding, because Pulumi's own error does not explain the problem.
-
-    Raises:
-        UnreadableFile: The file is neither UTF-8 nor UTF-16 with a byte order mark.
-    """
-    read_text(path)
-    encoding = json.detect_encoding(path.read_bytes())
-    if encoding not in ("utf-8", "utf-8-sig", "utf-16"):
-        found = "UTF-32" if "32" in encoding else "UTF-16 without a byte order mark"
-        raise UnreadableFile(
-            f"{path} is encoded as {found}, which Pulumi cannot read. Save the file as UTF-8."
+            f"{path}, line {line}: the file is not valid UTF-8. It may have been saved in another "
+            "encoding, such as UTF-16 or Windows-1252. Save the file as UTF-8."
         )
-
-
-def with_unix_lines(text: str) -> str:
-    r"""Convert all line endings to `\n`, as reading the text back from a file would."""
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+    return text
 
 
 def read_toml(path: Path) -> dict[str, Any]:

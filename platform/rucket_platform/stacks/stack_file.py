@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket_platform.settings_file.text_file import check_stack_file_encoding, read_text
+from rucket_platform.settings_file.text_file import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -43,7 +43,7 @@ def engine_stack_file(
     """
     file = workspace.stack_file
     if file.exists():
-        check_stack_file_encoding(file)
+        read_text(file)  # Pulumi's own error does not explain a wrong encoding.
     if workspace.uses_login:  # plain `pulumi` needs the salt in the stack file
         yield None
         return

@@ -167,9 +167,7 @@ TEXT = (
 TEXT += 'secret_key = "12345678"\ndisplay_name = "Jürgen"  \n \t\n'
 
 
-@pytest.mark.parametrize(
-    "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
-)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_file_says_the_same_however_it_was_saved(file: Path, encoding: str) -> None:
     """With a byte order mark or without, with any system's line ends, with blanks behind them."""
     file.write_bytes(TEXT.encode(encoding))
@@ -189,6 +187,13 @@ def test_a_file_in_a_code_page_is_refused_with_what_to_do(file: Path, encoding: 
 
     assert f"{file}, line 8: the file is not valid UTF-8" in said
     assert "Save the file as UTF-8" in said
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_file_with_wide_characters_is_refused_even_if_it_is_all_ascii(file, encoding):
+    file.write_text('[auth]\nsecret_key = "a secret"\n', encoding)
+
+    assert f"{file}, line 1: the file is not valid UTF-8" in refusal(file)
 
 
 def test_what_a_word_processor_puts_in_is_named(file: Path) -> None:

@@ -25,7 +25,7 @@ put = 1
 """
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_flags_override_a_file(tmp_path, encoding):
     path = tmp_path / "photos.toml"
     path.write_text(EXAMPLE, encoding, newline="\r\n")

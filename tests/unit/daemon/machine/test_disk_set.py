@@ -139,7 +139,7 @@ def test_a_spare_disk_replaces_a_missing_disk_only_on_request(paths, monkeypatch
     assert _settled([*paths, spare], location=location).working[1] == spare
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_confirmation_names_the_working_disk_to_replace(paths, monkeypatch, encoding) -> None:
     monkeypatch.setattr(disk_set, "mount_point_of", lambda _, path, __: path)
     (spare := paths[0].with_name("spare")).mkdir()

@@ -24,7 +24,7 @@ def path(tmp_path):
     return tmp_path / "objects.jsonl"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_manifest_survives_a_copy_through_windows(path, encoding):
     path.write_text(path.read_text("utf-8"), encoding, newline="\r\n")
 

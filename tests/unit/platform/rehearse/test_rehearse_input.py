@@ -42,7 +42,7 @@ def test_invalid_input_is_refused(tmp_path, monkeypatch, capsys, change, options
     assert "top-secret" not in errors
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_written_settings_are_private_and_name_no_destination(tmp_path, encoding):
     file, written = tmp_path / "file", tmp_path / "rucket.toml"
     file.write_text(json.dumps(_FILE, indent=1), encoding, newline="\r\n")

@@ -9,7 +9,7 @@ import pytest
 from conformance.expectations import read_expectations
 from loadtests.thresholds import read_thresholds
 from rucket_platform.errors import PlatformError
-from rucket_platform.settings_file.text_file import check_stack_file_encoding, read_text
+from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.targets.users_file import read_users_file
 
 USERS = '[[users]]\nname = "main"\naccess_key = "A"\nsecret_key = "-a b"\ndisplay_name = "Jürgen"\n'
@@ -28,7 +28,7 @@ every_file = pytest.mark.parametrize(
 
 
 @every_file
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_file_says_the_same_however_it_was_saved(
     read: Callable[[Path], Any], text: str, encoding: str, tmp_path: Path
 ) -> None:
@@ -41,35 +41,13 @@ def test_a_file_says_the_same_however_it_was_saved(
 
 
 @every_file
-def test_a_file_in_a_code_page_is_refused_with_what_to_do(
-    read: Callable[[Path], Any], text: str, tmp_path: Path
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-16-le", "utf-32"])
+def test_a_file_in_another_encoding_is_refused_with_what_to_do(
+    read: Callable[[Path], Any], text: str, encoding: str, tmp_path: Path
 ) -> None:
     """The message names file and line."""
     file = tmp_path / "file"
-    file.write_bytes(text.encode("cp1252"))
+    file.write_bytes(text.encode(encoding))
 
     with pytest.raises(PlatformError, match=rf"{file}, line \d: .*\. Save the file as UTF-8"):
         read(file)
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_stack_file_may_have_a_byte_order_mark_and_crlf(encoding: str, tmp_path: Path) -> None:
-    file = tmp_path / "Pulumi.dev.yaml"
-    file.write_bytes("config:\r\n".encode(encoding))
-
-    check_stack_file_encoding(file)
-
-    assert read_text(file) == "config:\n"
-
-
-@pytest.mark.parametrize(
-    ("encoding", "cause"), [("utf-16-le", "UTF-16 without a byte order mark"), ("utf-32", "UTF-32")]
-)
-def test_a_stack_file_that_pulumi_cannot_read_is_refused_with_its_encoding(
-    encoding: str, cause: str, tmp_path: Path
-) -> None:
-    file = tmp_path / "Pulumi.dev.yaml"
-    file.write_bytes("config:\n".encode(encoding))
-
-    with pytest.raises(PlatformError, match=f"is encoded as {cause}, .* Save the file as UTF-8"):
-        check_stack_file_encoding(file)

@@ -104,7 +104,7 @@ def test_own_keys_replace_the_field_only_if_they_include_every_generated_key(tmp
         check()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(
     "text",
     [

@@ -157,7 +157,6 @@ nav:
           - internals/releasing.md
       - Project:
           - CHANGELOG.md
-          - moved-pages.md
           - SECURITY.md
           - GOVERNANCE.md
           - CODE_OF_CONDUCT.md

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from conformance.errors import ResultsError
 from conformance.selection import ListedTest, Selection, disputed_tests
+from rucket_platform.clients.retries import is_not_supported
 from rucket_platform.errors import UnreadableFile
 from rucket_platform.reports.content import Outcome
 from rucket_platform.settings_file.text_file import read_text
-from rucket_platform.targets.capabilities import Capability, Finding, Support, is_not_supported
+from rucket_platform.targets.capabilities import Capability, Finding, Support
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

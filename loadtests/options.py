@@ -16,8 +16,7 @@ from loadtests.tunnel import LOOPBACK
 from loadtests.worker_processes import Placement
 from loadtests.workload import CONTENDED, PROFILES, REQUEST_NAMES
 from loadtests.workload_file import load_workload
-from rucket_platform.command_line import number as number  # noqa: PLC0414 -- a released name
-from rucket_platform.command_line import positive_int
+from rucket_platform.command_line import number, positive_int
 from rucket_platform.targets.selection import add_options
 
 MASTER_PORT = 5557

@@ -109,35 +109,13 @@ def _exists(page: str, anchor: str) -> bool:
     return page in _PAGES and (not anchor or anchor in anchors(_PAGES[page]))
 
 
-def _released_links() -> list[tuple[str, str]]:
-    """Returns the page, relative to `docs/`, and the anchor of each link in a released message."""
-    links = (_ROOT / "tests/released_links.txt").read_text().split()
-    return [link.removeprefix("docs/").partition("#")[::2] for link in links]
-
-
-def test_links_in_released_messages_and_alerts_resolve_in_the_repository() -> None:
-    """A moved page needs a row in docs/moved-pages.md, and a renamed heading needs an `<a id>`."""
-    moved = {old: link.partition("#")[0] for old, link in site_redirects.moved_pages().items()}
-
-    assert [old for old in moved if f"docs/{old}" in _PAGES] == []
-    assert [
-        (page, anchor)
-        for page, anchor in _released_links()
-        if not _exists(f"docs/{moved.get(page, page)}", anchor)
-    ] == []
-
-
-def test_the_site_redirects_every_form_of_a_released_link(tmp_path: Path) -> None:
+@pytest.mark.parametrize("address", ["guides/jobs.md", "docs/guides/jobs.md"])
+def test_the_site_redirects_the_path_that_a_message_names(address, tmp_path):
     site_redirects.on_post_build({"site_dir": tmp_path})
-    moved = site_redirects.moved_pages()
 
-    for page in {page for page, _ in _released_links()} | moved.keys():
-        former_addresses = [page.removesuffix(".md")] if page in moved else []
-        for address in (page, f"docs/{page}", *former_addresses):
-            (url,) = re.findall(r'href="(.*?)"', (tmp_path / address / "index.html").read_text())
+    (url,) = re.findall(r'href="(.*?)"', (tmp_path / address / "index.html").read_text())
 
-            expected = moved.get(page, page).replace(".md", "/")
-            assert urljoin(f"/manual/{address}/", url) == f"/manual/{expected}"
+    assert urljoin(f"/manual/{address}/", url) == "/manual/guides/jobs/"
     assert not (tmp_path / "guides/jobs/index.html").exists()  # No redirect replaces a page.
 
 

@@ -50,8 +50,6 @@ from rucket_platform.provider.resources import (
     EndpointArgs,
     MasterKeys,
     MasterKeysArgs,
-    Monitoring,  # noqa: F401 -- released programs can import it from this module
-    MonitoringArgs,  # noqa: F401 -- likewise
     RemovalGuard,
     RemovalGuardArgs,
     Replication,

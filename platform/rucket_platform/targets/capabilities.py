@@ -17,8 +17,12 @@ from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket_platform.clients.retries import Cause, UncertainOutcome, cause_of, status_of
-from rucket_platform.clients.retries import is_not_supported as is_not_supported  # noqa: PLC0414
+from rucket_platform.clients.retries import (
+    Cause,
+    UncertainOutcome,
+    cause_of,
+    status_of,
+)
 from rucket_platform.clients.s3 import bucket_location, retrying_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.reports.content import Table

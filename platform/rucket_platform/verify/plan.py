@@ -21,8 +21,8 @@ from rucket_platform.verify.health_checks import health_checks
 from rucket_platform.verify.kit_checks import Suite, check_conformance, check_load
 from rucket_platform.verify.replication_checks import Direction
 from rucket_platform.verify.requirements import Requirements
-from rucket_platform.verify.results import Area, Evidence, Result, Status
-from rucket_platform.verify.runner import Check, Runner
+from rucket_platform.verify.results import Area, Check, Evidence, Result, Status
+from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.s3_checks import Limits, S3Checks
 from rucket_platform.verify.scratch import Scratch
 from rucket_platform.verify.time_limits import time_limits

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 from botocore.exceptions import ClientError
 
 from rucket_platform.clients.listings import keys_of
+from rucket_platform.clients.retries import status_of
 from rucket_platform.verify.node_checks import require_running_job
 from rucket_platform.verify.results import CheckEnded, Evidence, Status, require
-from rucket_platform.verify.runner import status_of
 
 if TYPE_CHECKING:
     from rucket_platform.verify.runner import Runner

@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 _KEYS = ("require", "accept", "skip")
 # These checks find the URLs that all other checks use.
 _PREREQUISITES = frozenset({Area.NODES, Area.ACCESS})
-# A file that was written for an earlier release still accepts these differences.
-_FORMER_NAMES = {"metadata-symbols": "metadata-values"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,8 +192,7 @@ def _normalized(name: str) -> str:
 
 def _find(entries: Iterable[str], *names: str) -> list[str]:
     """Return the entries, which may be patterns, that match one of the names."""
-    former_names = [_FORMER_NAMES[name] for name in names if name in _FORMER_NAMES]
-    wanted = set(map(_normalized, (*names, *former_names)))
+    wanted = set(map(_normalized, names))
     return [one for one in entries if any(fnmatchcase(name, _normalized(one)) for name in wanted)]
 
 

@@ -18,13 +18,11 @@ from typing import TYPE_CHECKING, TypeVar
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from rucket_platform.clients.retries import Cause, cause_of
-from rucket_platform.clients.retries import status_of as status_of  # noqa: PLC0414
+from rucket_platform.clients.retries import Cause, cause_of, status_of
 from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.errors import AdminApiError, PlatformError, ServerUnreachable
 from rucket_platform.verify.requirements import Requirements
-from rucket_platform.verify.results import Area, CheckEnded, Evidence, Result, Status
-from rucket_platform.verify.results import Check as Check  # noqa: PLC0414
+from rucket_platform.verify.results import Area, Check, CheckEnded, Evidence, Result, Status
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -19,8 +19,7 @@ from rucket_platform.s3model.scripts import file_name, script
 from rucket_platform.s3model.selection import FEATURES
 from rucket_platform.s3model.steps import Needs
 from rucket_platform.verify.race_checks import Races
-from rucket_platform.verify.results import Area, Difference, Evidence, Status
-from rucket_platform.verify.runner import Check
+from rucket_platform.verify.results import Area, Check, Difference, Evidence, Status
 from rucket_platform.verify.scratch import Space
 
 if TYPE_CHECKING:

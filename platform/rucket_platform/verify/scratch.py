@@ -20,7 +20,7 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.iam import IamClient
-from rucket_platform.clients.retries import Retries
+from rucket_platform.clients.retries import Retries, status_of
 from rucket_platform.clients.s3 import Buckets, bucket_location, retrying_client
 from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.clients.watched_connections import WatchedConnections
@@ -32,7 +32,7 @@ from rucket_platform.targets.versioning import enable_versioning
 from rucket_platform.verify.existing_bucket import ExistingBucket
 from rucket_platform.verify.requirements import Requirements
 from rucket_platform.verify.results import CheckEnded, Evidence, Status
-from rucket_platform.verify.runner import explain, in_background, status_of
+from rucket_platform.verify.runner import explain, in_background
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,8 +13,7 @@ from typing import Final, Protocol
 from typing_extensions import override
 
 from rucket.model.encoding.raw_buffers import uninitialized
-from rucket.net.http.chunk_framing import ChunkFraming
-from rucket.net.http.chunk_framing import MalformedBodyError as MalformedBodyError  # noqa: PLC0414
+from rucket.net.http.chunk_framing import ChunkFraming, MalformedBodyError
 
 SMALL_BUFFER_BYTES: Final = 64 * 1024
 LARGE_BUFFER_BYTES: Final = 1024 * 1024

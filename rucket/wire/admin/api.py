@@ -39,8 +39,10 @@ from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
 from rucket.service.admin.replication_progress import report_targets
 from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
-from rucket.service.authorization.admin_actions import PAUSE_AUDIT_LOG, authorize_admin_action
-from rucket.service.authorization.admin_actions import require_network as require_network  # noqa: PLC0414
+from rucket.service.authorization.admin_actions import (
+    PAUSE_AUDIT_LOG,
+    authorize_admin_action,
+)
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView

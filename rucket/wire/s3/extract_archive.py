@@ -30,9 +30,9 @@ from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 
 if TYPE_CHECKING:
+    from rucket.service.checksum_hashers import Hasher
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.objects.tar_archive import Entry
-    from rucket.wire.s3.protocol.checksums import Hasher
     from rucket.wire.s3.protocol.operation import S3Request
 
 _OPTION: Final = "x-amz-meta-minio-snowball-"

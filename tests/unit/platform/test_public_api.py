@@ -18,7 +18,7 @@ from tests.unit.platform.forked_programs import run_engineless
 EXAMPLE = REPOSITORY / "docs/examples/pulumi/__main__.py"
 _ROW = re.compile(r"^\| `(rucket[\w.]*)` \|([^|]*)\|", re.MULTILINE)
 _IMPORT = re.compile(r"^ *from (rucket[\w.]*) import (\([^)]*\)|[\w, ]+)", re.MULTILINE)
-# What the Pulumi programs and the manuals of all releases up to 0.4.0 import. Never remove a name.
+# What the Pulumi programs and the manuals of the last release import.
 RELEASED_IMPORTS = """
 from rucket_platform import Host, Node, Region, Stack, deploy
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
@@ -29,7 +29,6 @@ from rucket_platform.errors import SubstrateError, TopologyError
 from rucket_platform.fixtures.mock import mock_s3
 from rucket_platform.hosts.machine_restart import MachineRestart
 from rucket_platform.hosts.release import RELEASE, release_name
-from rucket_platform.provider.host_secrets import HostSecretsKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.settings_file.stack_config import read_topology

@@ -22,12 +22,14 @@ from rucket.model.errors import (
     PreconditionFailed,
 )
 from rucket.model.objects.checksums import ChecksumAlgorithm
-from rucket.wire.s3.protocol.checksums import check_digest, new_hasher, parse_declared_checksum
+from rucket.service.checksum_hashers import new_hasher
+from rucket.wire.s3.protocol.checksums import check_digest, parse_declared_checksum
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
+    from rucket.service.checksum_hashers import Hasher
+    from rucket.wire.s3.protocol.checksums import DeclaredChecksum
     from rucket.wire.s3.protocol.operation import Body
 
 FIELDS_SIZE_BYTES_MAX = 20 * 1024

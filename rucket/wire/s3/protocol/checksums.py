@@ -32,8 +32,7 @@ import msgspec
 from rucket.model.errors import BadDigest, InvalidRequest
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum
-from rucket.service.checksum_hashers import Hasher as Hasher  # noqa: PLC0414 -- re-exported
-from rucket.service.checksum_hashers import new_hasher as new_hasher  # noqa: PLC0414 -- likewise
+from rucket.service.checksum_hashers import new_hasher
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -8,14 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.net.http.chunk_framing import LINES_PER_STEP_MAX, METADATA_BYTES_MAX
+from rucket.net.http.chunk_framing import LINES_PER_STEP_MAX, METADATA_BYTES_MAX, MalformedBodyError
 from rucket.net.http.request_body import (
     BULK_BUFFER_BYTES,
     LARGE_BUFFER_BYTES,
     SMALL_BUFFER_BYTES,
     BufferedBody,
     ChunkedBody,
-    MalformedBodyError,
     SizedBody,
 )
 from rucket.service.upload_memory import UploadMemory

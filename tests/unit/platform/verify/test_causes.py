@@ -8,8 +8,8 @@ from rucket_platform.s3model.model import rules
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.verify.report import Run, report_files, summary_lines
 from rucket_platform.verify.requirements import Requirements
-from rucket_platform.verify.results import Area, Difference, Evidence, Status
-from rucket_platform.verify.runner import Check, Runner
+from rucket_platform.verify.results import Area, Check, Difference, Evidence, Status
+from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.subject import Region, Subject
 
 UNFINISHED = Evidence("Half of it ran.", Status.WARNING, is_unfinished=True)

@@ -9,8 +9,8 @@ import pytest
 from rucket_platform.errors import PlatformError
 from rucket_platform.s3model.model.rules import RULES, Rule
 from rucket_platform.verify.requirements import Requirements, read_requirements
-from rucket_platform.verify.results import Area, Difference, Evidence, Status
-from rucket_platform.verify.runner import Check, Runner
+from rucket_platform.verify.results import Area, Check, Difference, Evidence, Status
+from rucket_platform.verify.runner import Runner
 
 DIFFERENCES = (Difference("missing-key/PutObject", ""), Difference("old-etag/PutObject", ""))
 
@@ -132,14 +132,6 @@ def test_a_rule_without_evidence_can_only_warn(read, monkeypatch, text, rule, ot
     judged = read(text).apply(check(), Evidence("Seen.", Status.FAILED, differences=differences))
 
     assert judged.status is outcome
-
-
-def test_a_file_for_an_earlier_release_still_accepts_a_renamed_difference(read):
-    differences = (Difference("metadata-symbols", ""),)
-    evidence = Evidence("Seen.", Status.FAILED, differences=differences)
-
-    assert read('accept = ["metadata-values"]').apply(check(), evidence).status is Status.ACCEPTED
-    assert read('accept = ["metadata"]').apply(check(), evidence).status is Status.FAILED
 
 
 @pytest.mark.parametrize(

@@ -20,8 +20,16 @@ from rucket_platform.verify.node_checks import (
 )
 from rucket_platform.verify.replication_checks import Direction
 from rucket_platform.verify.report import Run, report_files, summary_lines
-from rucket_platform.verify.results import Area, CheckEnded, Evidence, Result, Status, exit_code
-from rucket_platform.verify.runner import Check, Runner
+from rucket_platform.verify.results import (
+    Area,
+    Check,
+    CheckEnded,
+    Evidence,
+    Result,
+    Status,
+    exit_code,
+)
+from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.subject import Region, Subject
 
 

@@ -5,7 +5,7 @@ from ipaddress import ip_network
 import pytest
 
 from rucket.model.errors import AccessDenied
-from rucket.wire.admin.api import require_network
+from rucket.service.authorization.admin_actions import require_network
 
 _NETWORKS = (ip_network("10.0.0.0/8"), ip_network("2001:db8::/32"))
 

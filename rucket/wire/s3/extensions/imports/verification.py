@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.model.errors import BadDigest, IncompleteBody
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum, PartSummary, Stream
+from rucket.service.checksum_hashers import new_hasher
 from rucket.wire.s3.protocol.checksums import (
     combined_checksum,
     composite_checksum,
     full_object_checksum,
-    new_hasher,
     parse_digest,
 )
 

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import BadDigest, InvalidRequest, S3Error
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
+from rucket.service.checksum_hashers import new_hasher
 from rucket.wire.s3.protocol.checksums import (
     check_digest,
     combined_checksum,
@@ -18,7 +19,6 @@ from rucket.wire.s3.protocol.checksums import (
     encode_digest,
     full_object_checksum,
     header_name,
-    new_hasher,
     parse_declared_checksum,
     parse_digest,
     parse_multipart_checksum,

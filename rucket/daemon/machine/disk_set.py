@@ -168,7 +168,8 @@ class DiskSet:
             if not named:
                 return (
                     f"its file `{CONFIRMATION_NAME}` contains {name[:200]!r}, which is not the "
-                    "path of a disk of this store. Correct the file and save it as UTF-8, or empty it"
+                    "path of a disk of this store. Correct the file, and save it as UTF-8. "
+                    "You can also empty it"
                 )
             return named[0] if named[0] in missing else self._working_disk(named[0], state)
         if not missing:

@@ -78,7 +78,7 @@ _ACCESS_LOG_LINES_LOST: Final = (
 
 RUNBOOKS: Final = {
     "RucketNodeDown": _runbook(
-        "troubleshooting.md#the-server-doesnt-start",
+        "troubleshooting.md#the-server-does-not-start",
         "Check that the node's machine is running and that the Rucket service is active.",
         "If the server does not start, read the last line of its log. Run `rucket serve --check` "
         "to validate its settings.",
@@ -88,7 +88,7 @@ RUNBOOKS: Final = {
         "NODE` allows it.",
     ),
     "RucketProcessMissing": _runbook(
-        "troubleshooting.md#the-server-doesnt-start",
+        "troubleshooting.md#the-server-does-not-start",
         "Search the node's log for `a process ended`. The field `how` has the exit code or the "
         "signal.",
         "If the signal is `SIGKILL`, check `dmesg` for out-of-memory kills. Add memory, or lower "
@@ -186,14 +186,14 @@ RUNBOOKS: Final = {
         "If that region is permanently lost, remove it from `geo.regions`.",
     ),
     "RucketDeviceUndrainable": _runbook(
-        "devices.md#taking-a-device-out",
+        "devices.md#draining-a-device",
         "Keep the device attached, and find the damaged blobs in the node's log.",
         "Upload the affected objects again, restore them from a backup, or delete them.",
         "Restart the server to retry the drain. When `rucket admin device list` shows the device "
         "as drained, follow the server's log. A machine with parity keeps using the disk.",
     ),
     "RucketDamageFound": _runbook(
-        "jobs.md#when-something-is-found",
+        "jobs.md#scrubber-findings",
         "Find the affected objects in the node's log.",
         "Check the device with `dmesg` and SMART.",
         "A cluster replaces a damaged blob automatically. On a single server, upload the object "
@@ -247,8 +247,8 @@ RUNBOOKS: Final = {
     "RucketQuorumOutOfReach": _runbook(
         "disaster-recovery.md#when-the-cluster-has-no-leader", *_LEADER_MISSING
     ),
-    "RucketVoterOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_UNREACHABLE),
-    "RucketNodeOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_UNREACHABLE),
+    "RucketVoterOutOfReach": _runbook("cluster.md#when-a-node-stays-down", *_VOTER_UNREACHABLE),
+    "RucketNodeOutOfReach": _runbook("cluster.md#when-a-node-stays-down", *_VOTER_UNREACHABLE),
     "RucketNodeNotReady": _runbook(
         "disaster-recovery.md#damaged-or-outdated-metadata",
         "Run `rucket cluster status` on the node. The output gives the reason.",
@@ -288,7 +288,7 @@ RUNBOOKS: Final = {
         "Otherwise, restrict the cluster ports with a firewall.",
     ),
     "RucketReplicasMissing": _runbook(
-        "cluster.md#a-node-that-stays-away",
+        "cluster.md#when-a-node-stays-down",
         "Run `rucket cluster status`, and start any node that is down. In a three-node "
         "cluster, repair cannot finish while a node is down.",
         "Run `rucket admin job list`. If the `repair` job is paused, resume it.",
@@ -317,7 +317,7 @@ RUNBOOKS: Final = {
         "fragments. Keep the files in each device's `quarantine` directory until then.",
     ),
     "RucketRegionBehind": _runbook(
-        "regions.md#replicating-regions",
+        "regions.md#setting-up-regions",
         "Run `rucket geo status` in this region. The output gives the state of each connection "
         "and the reason for a delay.",
         "Check that the other region is running and reachable, and that the "
@@ -362,7 +362,7 @@ RUNBOOKS: Final = {
         "a region, which Prometheus does not.",
     ),
     "RucketRegionClockWrong": _runbook(
-        "regions.md#what-regions-promise",
+        "regions.md#conflicts",
         "Run `rucket geo status` to see the difference between the clocks.",
         "Run `timedatectl` or `chronyc tracking` on the nodes of both regions, and fix NTP.",
     ),
@@ -380,19 +380,19 @@ RUNBOOKS: Final = {
         "region again with an empty data directory, as the guide describes.",
     ),
     "RucketBucketReplicationBehind": _runbook(
-        "bucket-replication.md#what-is-promised",
+        "bucket-replication.md#delivery-guarantees",
         "Run `rucket admin replication status BUCKET` for a replicated bucket.",
         "Check that the target is running and reachable, and that the `bucket-replication` job "
         "is not paused. Replication catches up automatically.",
     ),
     "RucketBucketReplicationFailed": _runbook(
-        "bucket-replication.md#what-is-promised",
+        "bucket-replication.md#delivery-guarantees",
         "Find the rejected objects and the target's error in the node's log.",
         "Fix the cause, such as a missing bucket or permission on the target.",
         "Run `rucket admin replication retry BUCKET` to send the rejected objects again.",
     ),
     "RucketEventsLost": _runbook(
-        "notifications.md#what-is-promised",
+        "notifications.md#event-stream-delivery",
         "Repair the event receiver. The leader's log shows the delivery error and the range of "
         "write-ahead log records whose events were lost.",
         "The lost events are not sent again. List the affected buckets to find the changes that "
@@ -402,7 +402,7 @@ RUNBOOKS: Final = {
         "you erase the next node. A rebuilt node may lack the older write-ahead log records.",
     ),
     "RucketEventsBehind": _runbook(
-        "notifications.md#what-is-promised",
+        "notifications.md#event-stream-delivery",
         "Run `rucket admin job list`. If the `events` job is paused, resume it. If it is "
         "failing, the list shows the error.",
         "Repair or speed up the receiver before the backlog reaches `events.backlog_bytes_max`. "
@@ -456,7 +456,9 @@ RUNBOOKS: Final = {
     "RucketAuditChangesWait": _runbook(
         "audit-log.md#when-records-are-dropped-or-delayed", *_AUDIT_RECORDS_DROPPED
     ),
-    "RucketAccessLogLinesLost": _runbook("audit-log.md#what-is-promised", *_ACCESS_LOG_LINES_LOST),
+    "RucketAccessLogLinesLost": _runbook(
+        "audit-log.md#access-log-delivery", *_ACCESS_LOG_LINES_LOST
+    ),
     "RucketAccessLogsWait": _runbook("audit-log.md#access-log-delivery", *_ACCESS_LOG_LINES_LOST),
     "RucketDeclarationNotInForce": _runbook(
         "declarations.md#changing-access",
@@ -489,7 +491,7 @@ RUNBOOKS: Final = {
         "To give up the migration and accept writes again, run `rucket import abandon BUCKET`.",
     ),
     "RucketBackupOverdue": _runbook(
-        "backup.md#by-schedule",
+        "backup.md#scheduled-backups",
         "Run `rucket admin job list`. If the `backup` job is paused, resume it. If it is "
         "failing, the list shows the error.",
         "Check that the target in `backup.target` is mounted or reachable, has free space, and "

@@ -155,23 +155,18 @@ class DownNodeTracker:
 
 
 def is_confirmed_down(
-    name: str, reports: Mapping[str, NodeReport | None], reachable: Collection[str]
+    name: str, reports: Mapping[str, NodeReport], reachable: Collection[str]
 ) -> bool:
     """Returns whether a majority of the live nodes agrees with the leader that a node is down.
 
     A leader with a faulty link to the other nodes would otherwise mark healthy nodes as out.
 
     Args:
-        reports: The reports of the other nodes that responded. A node that runs an earlier release
-            sends no report, and is assumed to agree.
+        reports: The reports of the other nodes that responded.
         reachable: The nodes that the leader can reach, including itself. The nodes in `reports`
             also count as reachable.
     """
-    agreeing = [
-        peer
-        for peer, report in reports.items()
-        if peer != name and (report is None or name in report.down)
-    ]
+    agreeing = [peer for peer, report in reports.items() if peer != name and name in report.down]
     return 2 * (1 + len(agreeing)) > len({*reachable, *reports} - {name})
 
 

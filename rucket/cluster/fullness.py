@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.store.blobs.device_space import PART_SIZE_BYTES
-from rucket.store.space_budget import Purpose, SpaceBudget, replica_space_bytes
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.cluster.members import Members
     from rucket.ports.devices import DeviceView
-    from rucket.ports.replicas import BlobPeer, DiskUsage
+    from rucket.ports.replicas import BlobPeer
 
 
 def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
@@ -45,11 +45,6 @@ def has_majority_with_space(
     """Returns whether most nodes have space. Writes avoid the remaining nodes if they are full."""
     count = sum(each is not None and each.allows(purpose, size_bytes) for each in nodes)
     return 2 * count > len(nodes)
-
-
-def estimate_space_bytes(usage: DiskUsage) -> int:
-    """Estimates the free space that a peer would advertise if its release supported that."""
-    return replica_space_bytes(usage.size_bytes - usage.used_bytes, usage.size_bytes)
 
 
 def available_bytes(device: DeviceView) -> int:

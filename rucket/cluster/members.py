@@ -12,7 +12,6 @@ from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule, plac
 from rucket.cluster.slots import LocalSlot, PeerSlot, name_slots, node_of
 from rucket.model.device_numbers import classes_by_number
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.placement import UNKNOWN_CLASSES
 
@@ -65,8 +64,6 @@ class Members:
         peers: A client for every other node that has not been removed.
         full_map: The placement that would apply if no node were out.
         is_rebalancing_enabled: Whether fully redundant blobs are moved to their assigned holders.
-        cluster_version: The active cluster version, which determines the requests that all peers
-            support. The value may lag behind the index.
         reported_classes: See `ReportedClasses`. This list is updated in place, so callers may keep
             it.
     """
@@ -83,7 +80,6 @@ class Members:
         self.peers: tuple[BlobPeer, ...] = ()
         self.full_map = self.map
         self.is_rebalancing_enabled = True
-        self.cluster_version = OLDEST_CLUSTER_VERSION
         self.reported_classes = list(UNKNOWN_CLASSES)
         self._subscribers: list[deque[ClusterMap]] = []
         self._connect = connect

@@ -100,12 +100,6 @@ LEVELS: Final = ("region", "zone", "rack", "host")
 """The failure domain levels in a node's location, from largest to smallest."""
 
 
-def without_host(location: str) -> str:
-    """Returns a location without the host level, for releases that do not support that level."""
-    parts = parse_location(location).items()
-    return ",".join(f"{level}={name}" for level, name in parts if level != "host")
-
-
 class Policy(NamedTuple):
     """The placement settings that all nodes of a cluster must share.
 

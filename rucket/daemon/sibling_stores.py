@@ -65,13 +65,11 @@ class MachineSibling(SiblingOwner):
         name: str,
         address: str,
         storage: StorageSettings,
-        cluster_version: Callable[[], int],
     ) -> None:
         self._machine = machine
         self._name = name
         self._address = address
         self._storage = storage
-        self._cluster_version = cluster_version
         self._store: _OfferedStore | None = None
         self._is_closed = False
 
@@ -84,7 +82,7 @@ class MachineSibling(SiblingOwner):
         if not (offer and offer.address == self._address and self._machine.is_serving(self._name)):
             return None
         if self._store is None or self._store.offer != offer:
-            self._store = _OfferedStore(offer, self._offer, self._storage, self._cluster_version)
+            self._store = _OfferedStore(offer, self._offer, self._storage)
         return self._store
 
     @override
@@ -104,12 +102,10 @@ class _OfferedStore(SiblingStore):
         offer: StoreOffer,
         current_offer: Callable[[], StoreOffer | None],
         storage: StorageSettings,
-        cluster_version: Callable[[], int],
     ) -> None:
         self.offer = offer
         self._current_offer = current_offer
         self._storage = storage
-        self._cluster_version = cluster_version
         self._lock_path = os.path.join(offer.data_dir, LOCK_NAME)  # noqa: PTH118
         self._opening = threading.Lock()
         self._blobs: NodeBlobs | None = None
@@ -166,8 +162,6 @@ class _OfferedStore(SiblingStore):
         directory = host.directory(storage.data_dir)
         leave_files_open(f"{directory.devices.flags}/")
         self._check_owner()
-        opened = open_node_devices(
-            directory, storage, has_peers=True, cluster_version=self._cluster_version, host=host
-        )
+        opened = open_node_devices(directory, storage, has_peers=True, host=host)
         self._check_owner()  # The registry must not have come from a swapped disk.
         return opened.blobs

@@ -508,7 +508,6 @@ def open_node_devices(
     is_placed_locally: Callable[[bytes], bool] | None = None,
     *,
     has_peers: bool = False,
-    cluster_version: Callable[[], int] = lambda: 0,
     host: Host = SYSTEM_HOST,
     opens_fragments: bool = False,
     reads_all_headers: bool = False,
@@ -524,7 +523,6 @@ def open_node_devices(
         is_placed_locally: see `generate_token`.
         has_peers: whether peers hold replicas. If so, the blobs of a device that was declared lost
             count as missing and are fetched from peers. Otherwise they are lost.
-        cluster_version: see `NodeBlobs`. Only a process that stores replicas needs it.
         opens_fragments: see `NodeBlobs`. `has_peers` implies this option.
         reads_all_headers: whether listings ignore summaries. They always do so in read-only use
             and on a draining device.
@@ -649,7 +647,6 @@ def open_node_devices(
         stalled_s=waits.stalled_s if has_waits else stalled_s,
         waiting_for=waits.waiting_for if has_waits else ignore_wait,
         has_replicas=has_peers,
-        cluster_version=cluster_version,
         opens_fragments=has_peers or opens_fragments,
         explain_missing=explain_missing,
         reported_classes=reported_classes,

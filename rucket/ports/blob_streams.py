@@ -17,7 +17,7 @@ class StoredBytes(NamedTuple):
     Attributes:
         size_bytes: The size of the whole replica or fragment.
         piece: The fragment's number, and the size of the stripe in which the range starts. None for
-            a replica, if the node runs an earlier release, or if the last header is damaged.
+            a replica, or if the last header is damaged.
     """
 
     size_bytes: int

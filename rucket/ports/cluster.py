@@ -179,7 +179,7 @@ class NodeReport(msgspec.Struct, frozen=True):
         has_storage: whether at least one of the node's devices accepts blobs.
         awaits_first_count: whether the node has not completed a count since it started.
         absent: the number of unavailable replicas and fragments on each node that is down.
-        gaps: None while the node is counting, or if it runs an earlier release.
+        gaps: None while the node is counting.
     """
 
     work: NodeWork = NodeWork(unseen_records=1)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.model.watermark import Watermark
-    from rucket.ports.cluster import NodeReport, NodeWork
+    from rucket.ports.cluster import NodeReport
     from rucket.ports.disk import Buffer
     from rucket.ports.jobs import JobStatus
     from rucket.ports.log import LogEntry
@@ -64,8 +64,7 @@ class ReplicaStore(Blobs, Protocol):
     def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Like `create_replica`, but stores complete blobs, which are durable on return.
 
-        From cluster version 5, replicas from the same segment need only one sync, which is shared
-        between concurrent callers.
+        Replicas from the same segment need only one sync, which concurrent callers share.
         """
         ...
 
@@ -260,7 +259,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
     """A peer node and the replicas that it stores. Thread-safe.
 
     Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
-    `read_fragment` requires cluster version 5, and may be called only on the main event loop.
+    `read_fragment` may be called only on the main event loop.
 
     Attributes:
         space_bytes: the free space that the peer last advertised
@@ -286,8 +285,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
     def backlog_s(self) -> float:
         """The age of the oldest write that the peer has not confirmed.
 
-        The value is 0 if there is no such write, or if the transport does not measure the age. Does
-        not block.
+        The value is 0 if there is no such write. Does not block.
         """
         ...
 
@@ -336,7 +334,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         ...
 
     def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
-        """Reads whole replicas with a single request. Requires cluster version 5.
+        """Reads whole replicas with a single request.
 
         Args:
             blob_ids: 1 to `rucket.model.messages.replica_messages.IDS_PER_REQUEST_MAX` IDs in
@@ -348,7 +346,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         ...
 
     def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-        """See `ReplicaStore.held_packed`. A peer of an earlier release confirms no blob.
+        """See `ReplicaStore.held_packed`.
 
         `rucket.model.messages.holding_messages` limits the number of IDs.
 
@@ -359,8 +357,6 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
 
     def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
         """Checks whether the peer holds all blobs that each digest describes.
-
-        Requires cluster version 5.
 
         The result has one value for each digest. If the peer holds the same fragment number for
         every blob, the value is that number. If the peer holds a replica of every blob, the value
@@ -384,8 +380,8 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         """
         ...
 
-    def repair_backlog(self) -> NodeWork:
-        """Returns the peer's repair backlog.
+    def report(self) -> NodeReport:
+        """Returns the peer's status report, which includes its repair backlog.
 
         Raises:
             DeviceUnavailableError: the peer is unreachable.
@@ -393,24 +389,17 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         """
         ...
 
-    def report(self) -> NodeReport | None:
-        """Returns the peer's status report, or None if the peer's release does not provide one.
-
-        Raises the same errors as `repair_backlog`.
-        """
-        ...
-
     def disk_usage(self) -> DiskUsage:
         """Returns the used and total capacity of the peer's devices.
 
-        Raises the same errors as `repair_backlog`.
+        Raises the same errors as `report`.
         """
         ...
 
     def disk_counts(self) -> DiskCounts:
-        """See `ReplicaStore.disk_counts`. Requires cluster version 8.
+        """See `ReplicaStore.disk_counts`.
 
-        Raises the same errors as `repair_backlog`.
+        Raises the same errors as `report`.
         """
         ...
 
@@ -429,14 +418,13 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         """Queries the peer's monitoring data and returns the JSON response.
 
         Returns None if the peer's release does not support the query. Raises the same errors as
-        `repair_backlog`.
+        `report`.
         """
         ...
 
     def jobs(self) -> tuple[JobStatus, ...]:
         """Returns the status of the peer's background jobs.
 
-        Raises the same errors as `repair_backlog`. The call also fails if the peer runs an older
-        release that does not support this request.
+        Raises the same errors as `report`.
         """
         ...

@@ -221,7 +221,6 @@ class Node:
             lambda segment_id: referenced_blobs(self.index, packed_id_prefix(0, segment_id)),
             _DEAD_RATIO_MIN,
             _Unobserved(),
-            may_summarize=lambda: True,
         )
 
     def _blobs(self, disk: Disk, clock: Clock, layout: Layout, name: str) -> DeviceBlobs:

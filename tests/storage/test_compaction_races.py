@@ -173,14 +173,7 @@ def _compact(blobs: PackedBlobs, named: list[BlobId]) -> None:
     def named_blobs(segment_id: bytes) -> Iterator[bytes]:
         return (blob_id for blob_id in sorted(named) if blob_id[2:8] == segment_id)
 
-    compactor = Compactor(
-        blobs,
-        blobs.clock,
-        named_blobs,
-        0.1,
-        _Observer(),
-        may_summarize=lambda: blobs.lists_from_summaries,
-    )
+    compactor = Compactor(blobs, blobs.clock, named_blobs, 0.1, _Observer())
     while compactor.step():
         pass
 

@@ -55,11 +55,7 @@ def _start(machine: SimulatedMachine, skips: Skips) -> DeviceBlobs:
 
 
 def _compact(device: DeviceBlobs) -> None:
-    list(
-        MirrorCompactor(
-            device.mirrors, device.packed.clock, lambda _: iter(()), may_summarize=lambda: True
-        ).run_pass()
-    )
+    list(MirrorCompactor(device.mirrors, device.packed.clock, lambda _: iter(())).run_pass())
 
 
 def _reported(device: DeviceBlobs, label: str) -> set[BlobId]:

@@ -42,11 +42,9 @@ def _start(machine, name, skipped=None) -> DeviceBlobs:
 
 
 def _compact(device, dead_ratio_min=1.0):
-    clock, unreferenced, always = device.packed.clock, lambda _: iter(()), lambda: True
-    mirrors = MirrorCompactor(device.mirrors, clock, unreferenced, may_summarize=always)
-    compactor = Compactor(
-        device.packed, clock, unreferenced, dead_ratio_min, Observer(), mirrors, always
-    )
+    clock, unreferenced = device.packed.clock, lambda _: iter(())
+    mirrors = MirrorCompactor(device.mirrors, clock, unreferenced)
+    compactor = Compactor(device.packed, clock, unreferenced, dead_ratio_min, Observer(), mirrors)
     while compactor.step():
         pass
 

@@ -19,7 +19,6 @@ from rucket.cluster.placement import group_of
 from rucket.cluster.slots import node_of, slot_name, slots_on
 from rucket.model.encoding.raw_buffers import fill, uninitialized
 from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError, StorageFullError
-from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
@@ -111,11 +110,6 @@ class BlobFetcher:
         """The bytes that the transfers in progress have produced so far."""
         return sum(self._written_bytes.values())
 
-    @property
-    def supports_batches(self) -> bool:
-        """Whether all nodes support the batch requests that `fetch_batches` sends."""
-        return self._members.cluster_version >= GROUPS_VERSION
-
     def fetch_batches(
         self, sources: Mapping[BlobId, Sequence[BlobPeer]], on_stored: Callable[[BlobId, int], None]
     ) -> Iterator[int]:
@@ -171,30 +165,15 @@ class BlobFetcher:
         return bool(referenced_among(self._index, [blob_id]))
 
     def fetch_small(self, censuses: Sequence[Census]) -> Generator[int, None, list[BlobId]]:
-        """Fetches small replicas from several nodes in parallel, and syncs them together.
+        """Fetches small replicas in batches from the nodes that each census has found.
 
         Returns:
             The blobs that were stored.
         """
-        if self.supports_batches:
-            stored_sizes: dict[BlobId, int] = {}
-            by_blob = {census.blob_id: self._sources(census) for census in censuses}
-            yield from self.fetch_batches(by_blob, stored_sizes.__setitem__)
-            return list(stored_sizes)
-        requested = []
-        for position, census in enumerate(censuses):
-            if sources := self._sources(census):
-                source = sources[position % len(sources)]
-                requested.append((census, source.start_read(census.blob_id, 0, census.size_bytes)))
-        replicas: dict[BlobId, bytes] = {}
-        for census, pending_read in requested:
-            try:
-                replicas[census.blob_id] = _wait_for(pending_read)
-            except (DeviceError, FileNotFoundError):
-                continue
-        if stored := self._store_replicas(replicas):
-            yield sum(len(replicas[each]) + REQUEST_COST_BYTES for each in stored)
-        return stored
+        stored_sizes: dict[BlobId, int] = {}
+        by_blob = {census.blob_id: self._sources(census) for census in censuses}
+        yield from self.fetch_batches(by_blob, stored_sizes.__setitem__)
+        return list(stored_sizes)
 
     def fetch_replica(self, census: Census) -> Generator[int, None, bool]:
         """Copies a replica from the first node that delivers it. Returns whether it was stored."""

@@ -24,7 +24,6 @@ from rucket.cluster.blobs.group_references import (
 )
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
-from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.model.messages.group_messages import GroupDigest, digest_of
 from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
@@ -88,9 +87,7 @@ def census_of_holders(
             digest_of(group_blob_ids),
         )
         for key, group_blob_ids in by_key.items()
-        if len(group_blob_ids) >= DIGEST_BLOBS_MIN
-        and members.cluster_version >= GROUPS_VERSION
-        and slot_count_of(group_blob_ids[0]) == 1
+        if len(group_blob_ids) >= DIGEST_BLOBS_MIN and slot_count_of(group_blob_ids[0]) == 1
     ]
     for peer in members.peers:
         requested = [each for each in digests if peer.name in unconfirmed[each[:2]]]

@@ -20,7 +20,6 @@ from rucket.cluster.blobs.group_references import GroupScan, group_holders, shap
 from rucket.cluster.members import holders_of
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
-from rucket.model.feature_versions import SHARED_COUNTS_VERSION
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
@@ -94,10 +93,8 @@ class MissingReplicaCounter:
         """Continues the count. Returns the step's cost in bytes, or 0 if no work remains."""
         members = self._members
         unreachable = members.out.union(peer.name for peer in members.peers if peer.is_unreachable)
-        # Nodes of earlier releases neither publish their counts nor stop counting.
-        counts_once = self._is_index_shared and members.cluster_version >= SHARED_COUNTS_VERSION
-        scanner = scanning_peer(members) if counts_once else None
-        state = unreachable, members.map, members.full_map, counts_once, scanner and scanner.name
+        scanner = scanning_peer(members) if self._is_index_shared else None
+        state = unreachable, members.map, members.full_map, scanner and scanner.name
         if state != self._last_state:
             self._last_state, self._running, self._next_s = state, None, float("-inf")
             self._copied = {}
@@ -109,7 +106,7 @@ class MissingReplicaCounter:
             if scanner is not None:
                 self._copy(scanner, unreachable)
                 return 0
-            self._running = self._count(unreachable, reports_all=counts_once)
+            self._running = self._count(unreachable, reports_all=self._is_index_shared)
         try:
             return next(self._running)
         except StopIteration:
@@ -120,11 +117,10 @@ class MissingReplicaCounter:
             raise
 
     def _copy(self, scanner: BlobPeer, down_nodes: frozenset[str]) -> None:
-        with suppress(
-            DeviceError
-        ):  # The next node takes over once the scanner is known to be down.
-            if (report := scanner.report()) is not None:
-                self._copied = {name: n for name, n in report.absent.items() if name in down_nodes}
+        # The next node takes over once the scanner is known to be down.
+        with suppress(DeviceError):
+            absent = scanner.report().absent
+            self._copied = {name: count for name, count in absent.items() if name in down_nodes}
         self._observer.are_absent(self._copied, 0)
         self._next_s = self._clock.monotonic_s() + _COPY_INTERVAL_S
 

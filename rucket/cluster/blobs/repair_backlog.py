@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.ports.cluster import NodeReport
-    from rucket.ports.replicas import BlobPeer, ReplicaStore
+    from rucket.ports.replicas import ReplicaStore
 
 _SAMPLED_GROUPS = 512
 
@@ -70,7 +70,7 @@ class ClusterRepairBacklog(RepairBacklog):
         found = {self._members.local_name: self._backlog(self._local_report())}
         for peer in self._members.peers:
             try:
-                found[peer.name] = self._backlog_of(peer)
+                found[peer.name] = self._backlog(peer.report())
             except DeviceError:
                 continue
         missing_by_node = self._missing_by_node()
@@ -90,13 +90,6 @@ class ClusterRepairBacklog(RepairBacklog):
         if is_counting and report.counted_placement is not None:  # The placement has changed.
             return Backlog(report.work, is_counting)
         return Backlog(report.work, is_counting, report.known_progress)
-
-    def _backlog_of(self, peer: BlobPeer) -> Backlog:
-        report = peer.report()
-        if report is not None:
-            return self._backlog(report)
-        work = peer.repair_backlog()
-        return Backlog(work, is_counting=work.unseen_records > 0)
 
     @override
     def redundancy(
@@ -175,10 +168,7 @@ class ClusterRepairBacklog(RepairBacklog):
         found = {self._members.local_name} if is_writable else set()
         for peer in self._members.peers:
             with suppress(DeviceError):
-                # An earlier release has no report, and leaves lost devices out of its capacity.
-                report = peer.report()
-                has_storage = report.has_storage if report else peer.disk_usage().size_bytes
-                if has_storage and peer.space_bytes:
+                if peer.report().has_storage and peer.space_bytes:
                     found.add(peer.name)
         return found
 

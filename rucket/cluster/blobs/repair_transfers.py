@@ -41,9 +41,6 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.replicas import BlobPeer
 
-PARALLEL_FETCHES_MAX: Final = 16
-"""The maximum number of small blobs to fetch in parallel if the cluster version is below 5."""
-
 LOST_AFTER_S: Final = 30.0
 """How long a blob must be unrecoverable before it is reported as lost. The delay is needed because
 the blob may have been deleted by a command that this node has not applied yet.
@@ -206,10 +203,7 @@ class RepairTransfers:
         then be selected and ordered by their remaining redundancy.
         """
         members = self._ports.members
-        if (
-            not (self._fetcher.supports_batches and members.is_rebalancing_enabled)
-            or len(self._pass.unreachable()) > 1
-        ):
+        if not members.is_rebalancing_enabled or len(self._pass.unreachable()) > 1:
             return
         by_group: dict[int, list[BlobPeer]] = {}
         sources: dict[BlobId, list[BlobPeer]] = {}
@@ -240,14 +234,10 @@ class RepairTransfers:
                 self._record_tried(census.blob_id)
         fetchable = self._within_budget(fetchable)
         self._pass.report()
-        batch_size_max = (
-            BLOBS_PER_CENSUS if self._fetcher.supports_batches else PARALLEL_FETCHES_MAX
-        )
         for spare_count in sorted({each.spare_count for each in fetchable}):
             level = [each for each in fetchable if each.spare_count == spare_count]
-            small = list(filter(is_small_replica, level))
-            for start in range(0, len(small), batch_size_max):
-                yield from self._fetch_small(small[start : start + batch_size_max])
+            if small := list(filter(is_small_replica, level)):
+                yield from self._fetch_small(small)
             yield from self._transfer([each for each in level if each.blob_id in self._missing])
             if self._is_outdated(unreachable):
                 return

@@ -172,8 +172,7 @@ class Fetch(_Message, frozen=True, tag=15):
 
     Attributes:
         hlc: The timestamp of that command, which lets the leader detect a divergent history.
-        size_bytes_max: The preferred size of the response. Earlier releases send 0 and ignore this
-            field, and 0 leaves the choice to the sender.
+        size_bytes_max: The preferred size of the response. With 0, the sender chooses.
     """
 
     after: int
@@ -269,8 +268,8 @@ class Handshake(_Message, frozen=True, tag=17):
         journals: The highest record number that the sender has seen from each voter.
         had_data: Whether the sender has lost its cluster data.
         wall_ms: The sender's wall clock, or 0 if not reported.
-        keeps_leases: Whether the sender honors the promises that read leases require.
-        history: None if the sender runs a release that does not compare histories.
+        keeps_leases: Always true for a running log. Release 0.7.0 grants no read lease otherwise.
+        history: None if the sender has not opened its logs, because they are damaged.
         sync_us: How long the sender's Raft log takes to sync, or 0 if not reported.
     """
 

@@ -22,7 +22,6 @@ from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
 from rucket.cluster.fragments.gathering import FragmentNodes
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.slots import StreamedSlot, file_in, name_slots, slot_name, slots_on
-from rucket.model.feature_versions import LINK_VERSION
 from rucket.model.identifiers.slot_ids import slot_count_of, slot_ids
 from rucket.ports.blob_streams import BlobStream, BlobStreams
 from rucket.store.blobs.blob_ids import coding_of
@@ -82,7 +81,7 @@ class FragmentStreams(BlobStreams):
 
     @override
     def supports(self, blob_id: BlobId) -> bool:
-        return coding_of(blob_id) is not None and self._members.cluster_version >= LINK_VERSION
+        return coding_of(blob_id) is not None
 
     @override
     def open(self, ranges: Sequence[BlobRange]) -> BlobStream:

@@ -180,7 +180,7 @@ class DivergenceDetector:
     def observe(self, handshake: Handshake, claimed_record: int) -> None:
         """Compares the history in a peer's handshake with the local history.
 
-        Nodes that run an earlier release do not send a history.
+        A node that has not opened its logs sends no history.
 
         Args:
             claimed_record: The highest record number that the peer has seen from this node, if that

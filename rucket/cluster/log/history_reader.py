@@ -55,7 +55,7 @@ class ClusterLogReader(LogReader):
             except DeviceUnavailableError:
                 unreachable += [peer.name] if peer.name in active_nodes else []
             except DeviceError:
-                continue  # The node lacks the records too, or runs an earlier release.
+                continue  # The node lacks the records too.
             else:
                 return [entry for entry in entries if entry.sequence_number <= last]
         if unreachable:

@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.messages import (
-    Handshake,
     Message,
     Position,
     ReadIndexRequest,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
     from rucket.cluster.consensus.raft_node import RaftNode
     from rucket.cluster.log.lease_holder import LeaseHolder
@@ -24,32 +23,25 @@ class ReadIndexExchange:
     """Sends the requests of `ReadBarriers`, and responds to such requests on the leader.
 
     Args:
-        voters: Returns the node names of all known voters.
-        reachable, handshakes: Live views of the connected nodes and their latest handshakes.
+        reachable: A live view of the connected nodes.
         may_read: Returns whether a node's history allows that node to serve reads.
         wake: Schedules a step of the log.
     """
 
     def __init__(
         self,
-        node: str,
         clock: Clock,
         barriers: ReadBarriers,
         lease: LeaseHolder,
-        voters: Callable[[], frozenset[str]],
         reachable: set[str],
-        handshakes: Mapping[str, Handshake],
         may_read: Callable[[str], bool],
         send: Callable[[str, Message], None],
         wake: Callable[[], None],
     ) -> None:
-        self._node = node
         self._clock = clock
         self._barriers = barriers
         self._lease = lease
-        self._voters = voters
         self._reachable = reachable
-        self._handshakes = handshakes
         self._may_read = may_read
         self._send = send
         self._wake = wake
@@ -57,7 +49,7 @@ class ReadIndexExchange:
     def request_locally(self, member: RaftNode) -> None:
         """Passes the request that has just started to this node, which is the leader."""
         number = self._barriers.number
-        has_lease = self._lease.prepare_request(member) and self._all_support_leases()
+        has_lease = self._lease.prepare_request(member)
         member.read(
             lambda index: self.on_response(
                 member, number, index, has_lease=has_lease and index is not None
@@ -89,7 +81,7 @@ class ReadIndexExchange:
         """Responds to another node's read index request."""
         if not self._may_read(name):
             index = None
-        may_have_lease = bool(index) and wants_lease and self._all_support_leases()
+        may_have_lease = bool(index) and wants_lease
         has_lease = may_have_lease and member.grant_lease(name)
         self._send(name, Position(number, index or 0, has_lease))
 
@@ -100,8 +92,3 @@ class ReadIndexExchange:
         if has_lease and number == self._barriers.number:
             self._lease.begin(member)
         self._barriers.on_response(number, index or 0)
-
-    def _all_support_leases(self) -> bool:
-        """Returns whether all other voters run a release that supports read leases."""
-        handshakes = [self._handshakes.get(name) for name in self._voters() - {self._node}]
-        return all(handshake is not None and handshake.keeps_leases for handshake in handshakes)

@@ -236,13 +236,10 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._accepted, self._leadership, (ports.timestamp_clock or self._cluster_clock).wall_ms
         )
         self._reads = ReadIndexExchange(
-            node,
             ports.clock,
             self._barriers,
             self._lease,
-            self._voter_nodes,
             self._reachable,
-            self._handshakes,
             self._divergence.may_read,
             self.send,
             self._wake,
@@ -484,7 +481,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         handshake = Handshake(
             self._name,
             members,
-            # Only a nonzero value keeps an earlier release from bootstrapping a cluster.
+            # `choose_bootstrap_node` expects at least 1 from a node that has lost its data.
             max(self._commands.last, int(has_lost_data)),
             self._storage.record_number,
             self._consensus_state.record_numbers(members),

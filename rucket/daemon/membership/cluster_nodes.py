@@ -12,25 +12,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 import msgspec
 
-from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
+from rucket.cluster.placement import FragmentsPer, agreed_policy
 from rucket.config.cluster import add_node_command
 from rucket.daemon.membership.disk_reporter import DiskReporter
 from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
 from rucket.model.device_numbers import with_former_devices
 from rucket.model.encoding.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import (
-    DEVICE_CLASSES_VERSION,
-    HOST_DOMAINS_VERSION,
-    JOINING_VERSION,
-    SLOTS_VERSION,
-)
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
 from rucket.ports.tasks import next_change_poll
 from rucket.service.admin.undelivered_events import why_events_need
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
 from rucket.state.kept_tolerance import kept_tolerance
 from rucket.state.keys.shared_settings import shared_settings
@@ -96,14 +89,12 @@ class KnownCluster(NamedTuple):
     Attributes:
         nodes: the result of `current_nodes`.
         policy: the placement policy that the nodes agreed on, or None if they have not agreed yet.
-        version: the active cluster version.
         with_wrong_keys: the nodes whose sealing key or KMS keys contradict the store.
     """
 
     nodes: Sequence[ClusterNode]
     is_rebalancing_enabled: bool
     policy: Policy | None
-    version: int
     with_wrong_keys: frozenset[str] = frozenset()
 
 
@@ -119,11 +110,8 @@ def read_cluster(
         is_rebalancing_enabled = snapshot.get(Table.META, REBALANCE_PAUSED) is None
         choice = agreed_placement(snapshot).choice
         policy = agreed_policy(choice, kept_tolerance(snapshot, choice))
-        version, wrong = (
-            cluster_version(snapshot),
-            shared_settings(snapshot).nodes_with_wrong_keys(),
-        )
-        return KnownCluster(nodes, is_rebalancing_enabled, policy, version, wrong)
+        wrong = shared_settings(snapshot).nodes_with_wrong_keys()
+        return KnownCluster(nodes, is_rebalancing_enabled, policy, wrong)
 
 
 async def follow_nodes(
@@ -173,18 +161,13 @@ async def publish_node_settings(
         try:
             with index.snapshot() as snapshot:
                 nodes = {node.name: node for node in cluster_nodes(snapshot)}
-                version, placement = cluster_version(snapshot), agreed_placement(snapshot)
+                placement = agreed_placement(snapshot)
                 if is_new is None:
                     is_new = name not in nodes or not snapshot.scan(Table.BUCKETS, b"", None, 1)
-            is_per_disk = version >= SLOTS_VERSION and wants_disks(
-                cluster.fragments_per, placement, is_new=is_new
-            )
+            is_per_disk = wants_disks(cluster.fragments_per, placement, is_new=is_new)
             choice = PlacementChoice(cluster.placement, cluster.copies, is_per_disk)
             address = str(cluster.members[name])  # discovery may have updated the address
-            location = cluster.location
-            if version < HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
-                location = without_host(location)
-            desired = ChangeClusterNode(b"", name, address, location, cluster.weight)
+            desired = ChangeClusterNode(b"", name, address, cluster.location, cluster.weight)
             if name not in nodes and context.clock.monotonic_s() > waiting_until_s:
                 waiting_until_s = math.inf  # warn only once
                 _logger.warning(
@@ -211,19 +194,19 @@ async def publish_node_settings(
                 if wait != reported_wait:
                     reported_wait = wait
                     _logger.warning("this node cannot leave the cluster yet. %s", wait)
-            supports_joined_flag = version >= JOINING_VERSION
             change: ChangeClusterNode | DeclarePlacement | None = _node_change(
-                desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag
+                desired, recorded, can_leave=can_leave
             )
             has_reported = True
-            if change is None and disks is not None and version >= SLOTS_VERSION:
+            if change is None and disks is not None:
                 await keeper.apply_setting()
-                report = await disks.change(nodes[name])
-                change = report and await keeper.check(report, nodes[name])
+                if report := await disks.change(nodes[name]):
+                    await keeper.prepare(report, nodes[name])
+                change = report
                 has_reported = disks.has_counted
-            if change is None and has_reported and version >= HOST_DOMAINS_VERSION:
+            if change is None and has_reported:
                 change = _placement_declaration(choice, nodes[name], placement)
-            if change is None and version >= DEVICE_CLASSES_VERSION:
+            if change is None:
                 change = _device_report(devices, nodes[name])
             if placement.choice != reported:
                 reported = placement.choice
@@ -312,11 +295,7 @@ def _warn_of_unjoined_nodes(names: Collection[str]) -> None:
 
 
 def _node_change(
-    desired: ChangeClusterNode,
-    recorded: ClusterNode | None,
-    *,
-    can_leave: bool,
-    supports_joined_flag: bool,
+    desired: ChangeClusterNode, recorded: ClusterNode | None, *, can_leave: bool
 ) -> ChangeClusterNode | None:
     if recorded is None:
         return desired
@@ -329,6 +308,5 @@ def _node_change(
         )
         return ChangeClusterNode(b"", recorded.name, state=NodeState.GONE)
     recorded_settings = recorded.address, recorded.location, recorded.weight
-    is_join_recorded = recorded.has_joined or not supports_joined_flag
     is_same = recorded_settings == (desired.address, desired.location, desired.weight)
-    return None if is_same and is_join_recorded else desired
+    return None if is_same and recorded.has_joined else desired

@@ -11,12 +11,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from rucket.cluster.down_nodes import is_confirmed_down
 from rucket.model.errors import DeviceError, OperatingError
-from rucket.model.feature_versions import ABSENCE_VERSION
 from rucket.model.records import NodeState
 from rucket.ports.cluster import UNREACHABLE
 from rucket.ports.tasks import next_poll
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode
 from rucket.state.rows import cluster_nodes
 
@@ -93,18 +91,17 @@ async def _check_nodes(
         return
     reports = await run_blocking(_fetch_reports, members) if is_leader else {}
     # A node without a usable device responds, but other nodes must take over its blobs.
-    diskless = {name for name, report in reports.items() if report and not report.has_storage}
+    diskless = {name for name, report in reports.items() if not report.has_storage}
     if not has_storage:
         diskless.add(view.node)
     now_s, now_ms = context.clock.monotonic_s(), context.clock.wall_ms()
     with index.snapshot() as snapshot:
         nodes = cluster_nodes(snapshot)
-        supports_absence = cluster_version(snapshot) >= ABSENCE_VERSION
     if diskless or any(each.state is NodeState.LEAVING for each in nodes):
         context.tasks.note_activity()
     down_nodes.update(down | diskless, now_s)
     down_nodes.extend_grace_periods(nodes, now_s, now_ms)
-    if not (is_leader and supports_absence and down_nodes.needs_attention(nodes, now_s)):
+    if not (is_leader and down_nodes.needs_attention(nodes, now_s)):
         return
     reporters = {member.name for member in view.members} - unreachable
     change = down_nodes.next_change(
@@ -127,12 +124,12 @@ async def _check_nodes(
     _logger.warning("node %s %s, because %s", change.name, status, change.reason)
 
 
-def _fetch_reports(members: Members) -> dict[str, NodeReport | None]:
+def _fetch_reports(members: Members) -> dict[str, NodeReport]:
     """Requests a status report from each peer, and omits the peers that do not respond.
 
     This call blocks.
     """
-    reports: dict[str, NodeReport | None] = {}
+    reports: dict[str, NodeReport] = {}
     for member in members.peers:
         with suppress(DeviceError):
             reports[member.name] = member.report()

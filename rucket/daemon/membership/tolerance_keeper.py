@@ -17,10 +17,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.placement import ClusterMap, Tolerance, agreed_policy, placement_nodes
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.kept_tolerance import keep_tolerance, kept_tolerance
 from rucket.state.rows import agreed_placement, cluster_nodes
 from rucket.state.rules.cluster_rules import NODE_COUNT_MIN
@@ -56,23 +54,21 @@ class ToleranceKeeper:
             command = keep_tolerance(new_commit_id(self._context), choice, self._required(kept))
             await self._context.commits.commit(command)
 
-    async def check(
-        self, report: ChangeClusterNode, recorded: ClusterNode
-    ) -> ChangeClusterNode | None:
-        """Returns the report that may be committed, after recording the tolerance if necessary."""
+    async def prepare(self, report: ChangeClusterNode, recorded: ClusterNode) -> None:
+        """Records the tolerance if necessary. Await this before committing the report."""
         context = self._context
         if (report.disk_count or 0) <= recorded.disk_count:
-            return report
+            return
         if context.cluster is not None:
             await context.cluster.read_barrier()
         with self._index.snapshot() as snapshot:
-            placement, version = agreed_placement(snapshot), cluster_version(snapshot)
+            placement = agreed_placement(snapshot)
             policy = agreed_policy(placement.choice, kept_tolerance(snapshot, placement.choice))
             nodes = placement_nodes(cluster_nodes(snapshot), include_out=True)
         if placement.choice is None or policy is None or not policy.is_per_disk:
-            return report
+            return
         if await self._is_forming(placement):
-            return report
+            return
         grown = [
             msgspec.structs.replace(each, disk_count=report.disk_count)
             if each.name == recorded.name
@@ -85,14 +81,11 @@ class ToleranceKeeper:
         )
         required = self._required(before)
         if Tolerance(1, 0).covers(required):  # Every layout survives the loss of one node.
-            return report
+            return
         if not after.covers(required):
             self._warn(before, after)
-        if version < GUARANTEES_VERSION:  # Nodes of earlier releases would ignore the record.
-            return _without_new_disks(report, recorded)
         command = keep_tolerance(new_commit_id(context), placement.choice, required)
         await context.commits.commit(command)
-        return report
 
     def _required(self, current: Tolerance) -> Tolerance:
         accepted = self._cluster.accepted_tolerance
@@ -129,12 +122,3 @@ def _tolerance(cluster_map: ClusterMap, preferred: Profile | None) -> Tolerance:
 
 def _has_blobs(snapshot: Snapshot) -> bool:
     return bool(snapshot.scan(Table.BLOB_REFERENCES, b"", None, 1))
-
-
-def _without_new_disks(
-    report: ChangeClusterNode, recorded: ClusterNode
-) -> ChangeClusterNode | None:
-    count = min(report.writable_disk_count or 0, recorded.disk_count)
-    if recorded.disk_count == 1 or count == recorded.writable_disk_count:
-        return None
-    return msgspec.structs.replace(report, disk_count=None, writable_disk_count=count)

@@ -514,7 +514,6 @@ def _build_client(
         tasks.stalled_s,
         None if cluster is None else cluster.members.should_hold_token,
         has_peers=cluster is not None,
-        cluster_version=lambda: 0 if cluster is None else cluster.members.cluster_version,
         is_reported_failed=FailedDisks(machine, clock).has_device,
         reported_classes=UNKNOWN_CLASSES if cluster is None else cluster.members.reported_classes,
     )

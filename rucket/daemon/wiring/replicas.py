@@ -29,7 +29,6 @@ from rucket.cluster.fragments.sibling_disks import (
     SiblingDisks,
 )
 from rucket.cluster.fragments.stranded_disks import StrandedDisks, stranded_devices_of
-from rucket.cluster.fullness import estimate_space_bytes
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
@@ -60,7 +59,6 @@ from rucket.jobs.reclaiming.compaction import PacedCompaction
 from rucket.jobs.redundancy.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.algorithms.health import Health
 from rucket.model.encoding.bind_address import parse_bind_address
-from rucket.model.feature_versions import LINK_VERSION
 from rucket.net.clients.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.direct_uploads import DirectUploads
@@ -142,8 +140,6 @@ class ClusterParts:
     def update(self, known: KnownCluster) -> None:
         """Updates the node list and the placement rules. Does not block."""
         self.members.is_rebalancing_enabled = known.is_rebalancing_enabled
-        self.members.cluster_version = known.version
-        self.watch.uses_links = known.version >= LINK_VERSION
         for unused in self.members.update(known.nodes, known.policy):
             assert isinstance(unused, ReplicaClient), "this module creates only replica clients"
             SystemThreads().start(unused.close, f"close-{unused.name}")
@@ -209,9 +205,7 @@ def connect_cluster(
             return None
         if all(each.node != node.name for each in machine.view().disks):
             return None
-        owner = MachineSibling(
-            machine, node.name, node.address, storage, lambda: members.cluster_version
-        )
+        owner = MachineSibling(machine, node.name, node.address, storage)
         uploads = DirectUploads(
             owner,
             lambda file_id: coding_of(file_id) is not None,
@@ -234,7 +228,6 @@ def connect_cluster(
             RunningClock(),
             watch,
             is_fragment_run,
-            estimate_space_bytes,
             settings.trusted_network,
             is_tls_only=settings.tls_only,
             patience=RUNNING_TIME.patience,

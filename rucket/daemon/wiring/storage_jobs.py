@@ -28,7 +28,6 @@ from rucket.jobs.reclaiming.parallel_compaction import ParallelCompaction
 from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
 from rucket.jobs.scrubbing.scrub_findings import FindingKind
 from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
-from rucket.model.feature_versions import SUMMARIES_VERSION
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.metrics.device_metrics import DrainMetrics, PackedMetrics
@@ -237,14 +236,6 @@ def build_compactions(
     devices, index = ports.devices, ports.resources.open_index()
     metrics = PackedMetrics()
     clock, index_lock = ports.context.clock, ports.resources.threads.lock()
-    allows_summaries = False
-
-    def may_summarize() -> bool:
-        nonlocal allows_summaries
-        if not allows_summaries:
-            format_version = ports.resources.directory.read_identity().format_version
-            allows_summaries = format_version >= SUMMARIES_VERSION
-        return allows_summaries
 
     def referenced(prefix: bytes) -> Iterator[bytes]:
         with index_lock:  # The compactors of all devices share the connection.
@@ -257,8 +248,7 @@ def build_compactions(
             lambda segment_id: referenced(packed_id_prefix(number, segment_id)),
             settings.storage.packed.compaction_dead_ratio_min,
             metrics.for_device(number),
-            MirrorCompactor(blobs.mirrors, clock, referenced, may_summarize=may_summarize),
-            may_summarize,
+            MirrorCompactor(blobs.mirrors, clock, referenced),
         )
         return DeviceCompaction(compactor, devices.flags, number)
 

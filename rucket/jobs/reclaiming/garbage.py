@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING
 from rucket import removal
 from rucket.jobs.runner import Job, StepResult, until_idle
 from rucket.model.errors import CorruptionError, DeviceError
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason, Holds
 from rucket.model.names import BlobId
@@ -34,7 +33,6 @@ from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.database_holds import database_hold
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.inspection.blob_users import BlobUserSearch
 from rucket.state.inspection.row_contents import decode_row, row_problems
@@ -270,9 +268,6 @@ async def remove_orphans(
 ) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
-    Nothing is deleted before cluster version 4, because older nodes would still accept a delayed
-    commit that references a deleted blob.
-
     Args:
         candidates_max: Approximate number of candidates to keep in memory. Each batch of candidates
             needs a search of all rows.
@@ -287,9 +282,6 @@ async def remove_orphans(
         HeldError: The metadata database may have lost the commits that reference the blobs.
     """
     holds = Holds() if holds is None else holds
-    with context.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < ABANDON_BLOBS_VERSION:
-            return 0
     removed = 0
     after: BlobId | None = None
     candidates: list[BlobId] = []

@@ -61,7 +61,7 @@ class Ping(_Header, frozen=True, tag=1):
     """Requests a reply without a body.
 
     The reply's `size_bytes` is the server's free space (`rucket.model.messages.node_space`) plus 1,
-    or 0 if the server does not report it.
+    or 0 if the server has not measured it.
     """
 
     call: int
@@ -110,8 +110,7 @@ class Read(_Header, frozen=True, tag=5):
     The range is truncated at the end of the blob.
 
     Attributes:
-        is_streamed: requests `FragmentSource.read_fragment`. A server that supports this field
-            confirms it by setting `Reply.piece`. Other servers perform an ordinary read.
+        is_streamed: requests `FragmentSource.read_fragment`, whose reply has `Reply.piece`.
     """
 
     call: int

@@ -12,13 +12,15 @@
     GET   /copies/watermark                              the watermark's `hlc` and `oldest_hlc`
                                                          (2 u64), and the IDs of its pinned blobs
     GET   /copies/floor                                  only `oldest_hlc`, for the previous release
-    GET   /copies/work                                   the node's repair backlog (4 u64)
     GET   /copies/report                                 the node's `NodeReport` (JSON)
     GET   /copies/room                                   used and total bytes (2 u64)
     GET   /copies/log/NUMBER                             log records after NUMBER (MessagePack),
                                                          or 404 if the node lacks them
     GET   /copies/jobs                                   status of background jobs (JSON)
     GET   /copies                                        200 (liveness probe)
+
+Blobs travel on the blob link (`rucket.model.messages.link_messages`). Only release 0.7.0 sends the
+first three requests, and only until a node that starts with an empty index has caught up.
 
 A batch contains the ID, size (u32) and bytes of each blob. IDs are 16 bytes and are hex-encoded in
 paths. A CRC32C is a u32. All integers are big-endian.
@@ -58,7 +60,6 @@ WATERMARK_SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 CRC: Final = struct.Struct(">I")
 NUMBER: Final = struct.Struct(">Q")
-BACKLOG: Final = struct.Struct(">4Q")
 DISK_COUNTS: Final = struct.Struct(">HH")
 DISK_USAGE: Final = struct.Struct(">2Q")
 MISSING_SIZE: Final = 2**64 - 1

@@ -32,8 +32,7 @@ from typing_extensions import override
 from rucket.model.errors import OperatingError
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.messages.link_messages import WINDOW_BYTES
-from rucket.net.cluster.https_upload import SYNC_TIMEOUT_S
-from rucket.net.cluster.link_client import LAG_S, SPACE_WAIT_S_MAX
+from rucket.net.cluster.link_client import LAG_S, SPACE_WAIT_S_MAX, SYNC_TIMEOUT_S
 from rucket.observe.metrics.device_metrics import DirectWrite
 from rucket.ports.replicas import ReplicaUpload
 

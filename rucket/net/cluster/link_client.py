@@ -62,6 +62,9 @@ LAG_S: Final = 1.0
 at least this old.
 """
 
+SYNC_TIMEOUT_S: Final = 30.0
+"""How long a peer may take to sync a blob to disk. Unresponsive peers are detected separately."""
+
 SPACE_WAIT_S_MAX: Final = 30.0
 READ_STALL_S_MAX: Final = 2.0
 """Reads fail if no data arrives for this long, so that another replica can be tried."""
@@ -221,7 +224,7 @@ class PeerLink:
     def ping(self, on_response: Callable[[int | None], None]) -> None:
         """Sends a heartbeat, and calls `on_response` if the peer responds.
 
-        The argument is the peer's free space, or None if the peer did not report it.
+        The argument is the peer's free space, or None if the peer has not measured it.
         """
 
         def on_done(reply: Reply | None, _: memoryview) -> None:

@@ -103,7 +103,6 @@ class PeerMonitor:
 
     Attributes:
         loop: serves the blob links.
-        uses_links: whether all nodes of the cluster accept the blob link.
     """
 
     def __init__(
@@ -124,7 +123,6 @@ class PeerMonitor:
         self.loop = LinkLoop()
         self._bulk_loops = [LinkLoop() for _ in range(bulk_thread_count)]
         self._bulk_turns = itertools.cycle(self._bulk_loops or [self.loop])
-        self.uses_links = False
         self._read_report = read_report
         self._write_report = write_report
         self._lock = threading.Lock()

@@ -2,9 +2,8 @@
 
 ::
 
-    writes, reads       use the blob link (`link_client`) from cluster version 5 on. Uploads,
-                        streamed reads and all large transfers use bulk connections (`bulk_dialer`).
-                        Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
+    writes, reads       use the blob link (`link_client`). Uploads, streamed reads and all large
+                        transfers use bulk connections (`bulk_dialer`).
     queries             run in the caller's thread on a pooled HTTPS connection, within
                         `RESPONSE_TIMEOUT_S`
     deletions           run on a temporary thread, with a bounded queue
@@ -26,7 +25,6 @@ import math
 import ssl
 import threading
 from collections import deque
-from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 from http import HTTPStatus
@@ -38,7 +36,6 @@ from typing_extensions import override
 from rucket.model.algorithms.health import HEARTBEAT_S, FailureDetector, Health
 from rucket.model.algorithms.liveness import SILENT_S, STARVED_S_MAX, is_dead, proves_death
 from rucket.model.encoding.bind_address import NOWHERE
-from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import json_decoder, msgpack_decoder
 from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.messages.group_messages import (
@@ -50,11 +47,8 @@ from rucket.model.messages.holding_messages import decode_held
 from rucket.model.messages.link_messages import SMALL_TRANSFER_BYTES_MAX
 from rucket.model.messages.node_space import AMPLE_BYTES
 from rucket.model.messages.replica_messages import (
-    BACKLOG,
-    CRC_HEADER,
     DISK_COUNTS,
     DISK_USAGE,
-    HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
     NUMBER,
     PATH,
@@ -66,21 +60,16 @@ from rucket.model.messages.replica_messages import (
 )
 from rucket.model.records import UNDECODABLE
 from rucket.model.watermark import Watermark
-from rucket.net.clients.http_client import IDLE_S_MAX
+from rucket.net.clients.http_client import IDLE_S_MAX, REQUEST_ERRORS
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.direct_uploads import STALL_S, DirectUploads, Fragment
-from rucket.net.cluster.https_upload import (
-    PEER_ERRORS,
-    SYNC_TIMEOUT_S,
-    HttpsUpload,
-)
-from rucket.net.cluster.link_client import PeerLink
+from rucket.net.cluster.link_client import SYNC_TIMEOUT_S, PeerLink
 from rucket.net.cluster.link_dialer import TlsDialer
 from rucket.net.cluster.link_loops import MainLoop
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.refused_connections import explain_certificate_error
 from rucket.net.elastic_threads import ElasticThreads
-from rucket.ports.cluster import NodeReport, NodeWork
+from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import JobStatus
 from rucket.ports.log import LogEntry
 from rucket.ports.replicas import (
@@ -96,6 +85,7 @@ from rucket.ports.spans import NO_SPAN, begin_span
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+    from concurrent.futures import Future
     from struct import Struct
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
@@ -108,17 +98,14 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-THREAD_COUNT: Final = 8
 PROBE_S_MAX: Final = 10.0
 RESPONSE_TIMEOUT_S: Final = 2.0
-
-
-USAGE_INTERVAL_S: Final = 5.0
-"""How often the disk usage is requested from a peer whose heartbeats do not include it."""
-
 WAIT_S_MAX: Final = 1.0
-WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
+PEER_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
+"""The exceptions that indicate a failed request. They include ValueError, which is raised when
+another thread has shut down the connection.
+"""
 
 
 _logger = logging.getLogger(__name__)
@@ -133,8 +120,6 @@ class ReplicaClient(BlobPeer):
         watch: shared by all clients of the process. By default, the client has its own.
         is_fragment_run: receives the blob ID and the size of each `start_read`, and returns whether
             the peer should keep the fragment open for further reads.
-        estimate_space: derives the free space from the disk usage of a peer that runs an earlier
-            release. By default, such a peer is assumed to have free space.
         trusted_network: see `BulkOffer`.
         is_tls_only: whether large transfers use ordinary links instead of bulk connections.
         patience: see `RunningTime.patience`.
@@ -152,7 +137,6 @@ class ReplicaClient(BlobPeer):
         clock: Clock,
         watch: PeerMonitor | None = None,
         is_fragment_run: Callable[[BlobId, int], bool] = lambda *_: False,
-        estimate_space: Callable[[DiskUsage], int] | None = None,
         trusted_network: bytes = b"",
         *,
         is_tls_only: bool = False,
@@ -169,21 +153,15 @@ class ReplicaClient(BlobPeer):
         self._heard_s, self._probed_s, self._is_suspected = -math.inf, 0.0, False
         self._earlier_probes_s = 0.0
         self.space_bytes = AMPLE_BYTES
-        self._estimate_space = estimate_space
-        self._usage_due_s = clock.monotonic_s() + USAGE_INTERVAL_S
         self._is_fragment_run = is_fragment_run
-        self.changed = threading.Condition()
-        self.waiting_bytes = 0
+        self._lock = threading.Lock()
         self._client = client
         self._clock = clock
         self._is_unreachable = False
         self._busy: dict[Connection, float] = {}
         self._pending_deletes: deque[BlobId] = deque()
         self._is_deleting = False
-        self._threads = ElasticThreads(THREAD_COUNT, f"copies-{name}")
-        # Reads have their own pool, because they are latency-sensitive and uploads can wait on slow
-        # devices.
-        self._readers = ElasticThreads(THREAD_COUNT, f"fragments-{name}")
+        self._deleter = ElasticThreads(1, f"copies-{name}")
         self._detector = FailureDetector(clock.monotonic_s())
         self._last_heartbeat_s = clock.monotonic_s()
         self._is_closed = threading.Event()
@@ -212,8 +190,7 @@ class ReplicaClient(BlobPeer):
         self._link.close(timeout_s)  # This waits for the writes of the bulk link as well.
         self._bulk_link.close(0.0)
         self._stream_link.close(0.0)
-        self._threads.close()
-        self._readers.close()
+        self._deleter.close()
         self._is_closed.set()
         self._watch.remove(self)
         self._prober.close()
@@ -275,10 +252,7 @@ class ReplicaClient(BlobPeer):
                     self._probing = self._prober.submit(self._probe)
             elif reported is None and now_s - self._last_heartbeat_s >= HEARTBEAT_S:
                 self._last_heartbeat_s = now_s
-                if self._watch.uses_links:
-                    self._link.ping(partial(self._record_heartbeat, now_s))
-                else:
-                    self._readers.submit(self._send_heartbeat)
+                self._link.ping(partial(self._record_heartbeat, now_s))
         return self.health
 
     def suspend_heartbeats(self) -> None:
@@ -288,7 +262,7 @@ class ReplicaClient(BlobPeer):
     def _judge(self, now_s: float, *, is_probing: bool) -> float:
         """Marks a dead peer as down. Returns for how long a request has been stalled."""
         links = self._links
-        with self.changed:
+        with self._lock:
             since_s = min(self._busy.values(), default=now_s)
         stalled_s = max(now_s - since_s, *(link.stalled_s for link in links))
         unanswered_s = max(
@@ -314,26 +288,11 @@ class ReplicaClient(BlobPeer):
             return False
         return is_reported_down or self._is_suspected or stalled_s > WAIT_S_MAX
 
-    def _send_heartbeat(self) -> None:
-        """Sends a heartbeat request over HTTP."""
-        started_s = self._clock.monotonic_s()
-        with suppress(DeviceError):
-            self._send_request("GET", "")
-            self._record_heartbeat(started_s)
-
-    def _record_heartbeat(self, started_s: float, space_bytes: int | None = None) -> None:
+    def _record_heartbeat(self, started_s: float, space_bytes: int | None) -> None:
         now_s = self._clock.monotonic_s()
         self._detector.record_heartbeat(now_s, now_s - started_s)
         if space_bytes is not None:
-            self.space_bytes, self._usage_due_s = space_bytes, now_s + USAGE_INTERVAL_S
-        elif self._estimate_space is not None and now_s >= self._usage_due_s:
-            self._usage_due_s = now_s + USAGE_INTERVAL_S
-            with suppress(RuntimeError):  # this client is being closed
-                self._readers.submit(partial(self._request_space, self._estimate_space))
-
-    def _request_space(self, estimate: Callable[[DiskUsage], int]) -> None:
-        with suppress(DeviceError):
-            self.space_bytes = estimate(self.disk_usage())
+            self.space_bytes = space_bytes
 
     def _probe(self) -> None:
         """Probes the peer on a new connection."""
@@ -361,10 +320,9 @@ class ReplicaClient(BlobPeer):
 
     def _declare_dead(self, reason: str) -> None:
         """Makes requests fail immediately until the peer responds again."""
-        with self.changed:
+        with self._lock:
             was_unreachable, self._is_unreachable = self._is_unreachable, True
             busy = list(self._busy)
-            self.changed.notify_all()
         for connection in busy:
             connection.interrupt()
         for link in self._links:
@@ -406,12 +364,12 @@ class ReplicaClient(BlobPeer):
 
     def track_request(self, connection: Connection) -> None:
         """Registers an in-flight request with the watchdog."""
-        with self.changed:
+        with self._lock:
             self._busy[connection] = self._clock.monotonic_s()
 
     def untrack_request(self, connection: Connection) -> None:
         """Unregisters a request from the watchdog."""
-        with self.changed:
+        with self._lock:
             self._busy.pop(connection, None)
 
     def _send_request(
@@ -440,9 +398,7 @@ class ReplicaClient(BlobPeer):
         finally:
             self.untrack_request(connection)
         self._heard_s = self._clock.monotonic_s()
-        # A node that does not support a request closes the connection if the body is unread.
-        is_refused = response.status == HTTPStatus.METHOD_NOT_ALLOWED
-        self.release(connection, is_reusable=response.is_complete and not is_refused)
+        self.release(connection, is_reusable=response.is_complete)
         return response
 
     def _peer_error(self, response: HttpResponse) -> DeviceError:
@@ -453,27 +409,23 @@ class ReplicaClient(BlobPeer):
 
     @override
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        span = self._begin_span("read replica")
-        if not self._watch.uses_links:
-            return self._read(span, blob_id, offset, size_bytes)
-        with span:
+        with self._begin_span("read replica") as span:
             link = self._link_for(size_bytes)
             found = link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
             return bytes(_require_full_range(self.name, size_bytes, found))
 
     @override
     def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
-        if self._watch.uses_links:
-            try:
-                with self._begin_span("read replica") as span, suppress(FileNotFoundError):
-                    link = self._link_for(size_bytes)
-                    return link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
-            except DeviceUnavailableError:
-                raise
-            except DeviceError:
-                pass  # The size request distinguishes a damaged range from an unusable replica.
-            else:
-                return None
+        try:
+            with self._begin_span("read replica") as span, suppress(FileNotFoundError):
+                link = self._link_for(size_bytes)
+                return link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
+        except DeviceUnavailableError:
+            raise
+        except DeviceError:
+            pass  # The size request distinguishes a damaged range from an unusable replica.
+        else:
+            return None
         (found,) = self.sizes([blob_id])
         return None if found is None else BlobHead(found, b"")
 
@@ -483,37 +435,14 @@ class ReplicaClient(BlobPeer):
     def _begin_span(self, name: str) -> Span:
         return begin_span(name, **{"rucket.node": self.name})
 
-    def _read(self, span: Span, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        with span:
-            headers = {**span.headers, "range": f"bytes={offset}-{offset + size_bytes - 1}"}
-            response = self._send_request("GET", f"/{blob_id.hex()}", headers=headers)
-            if response.status == HTTPStatus.NOT_FOUND:
-                raise FileNotFoundError(f"node {self.name} has no blob {blob_id.hex()}")
-            if response.status != HTTPStatus.PARTIAL_CONTENT:
-                raise self._peer_error(response)
-            data = response.body
-            if len(data) != size_bytes or response.headers[CRC_HEADER] != str(crc32c(data)):
-                raise DeviceError(f"a blob from node {self.name} was corrupted in transit")
-            return data
-
     @override
     def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
         span = self._begin_span("read replica")
-        if self._watch.uses_links:
-            trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
-            link = self._link_for(size_bytes)
-            read = _LinkRead(self.name, size_bytes, span)
-            link.read_view(blob_id, offset, size_bytes, read.complete, trace, is_streamed=is_run)
-            return read
-        try:
-            pending_read = self._readers.submit(
-                partial(self._read, span, blob_id, offset, size_bytes)
-            )
-        except RuntimeError:  # this client is being closed
-            span.end("closed")
-            pending_read = Future()
-            pending_read.set_exception(self._unavailable())
-        return _PendingRead(pending_read.result)
+        trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
+        link = self._link_for(size_bytes)
+        read = _LinkRead(self.name, size_bytes, span)
+        link.read_view(blob_id, offset, size_bytes, read.complete, trace, is_streamed=is_run)
+        return read
 
     @override
     def read_fragment(
@@ -556,9 +485,6 @@ class ReplicaClient(BlobPeer):
             response = self._send_request(
                 "POST", "/heads", b"".join(batch), timeout_s=SYNC_TIMEOUT_S
             )
-            if response.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
-                found += map(self._read_head, batch, self.sizes(batch))
-                continue
             if response.status != HTTPStatus.OK:
                 raise self._peer_error(response)
             try:
@@ -587,18 +513,13 @@ class ReplicaClient(BlobPeer):
 
     @override
     def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-        body = b"".join(blob_ids)
-        response = self._send_request("POST", "/packed", body, timeout_s=SYNC_TIMEOUT_S)
-        if response.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
-            return []
-        return self._decode_bulk(response, lambda held: decode_held(held, blob_ids))
+        return self._request_bulk(
+            "/packed", b"".join(blob_ids), lambda body: decode_held(body, blob_ids)
+        )
 
     def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
         """Sends a bulk request, allowing the peer extra time to read many blobs."""
         response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
-        return self._decode_bulk(response, decode)
-
-    def _decode_bulk(self, response: HttpResponse, decode: Callable[[bytes], T]) -> T:
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         try:
@@ -606,24 +527,9 @@ class ReplicaClient(BlobPeer):
         except MalformedMessageError as error:
             raise DeviceError(f"node {self.name} sent an invalid response: {error}") from error
 
-    def _read_head(self, blob_id: BlobId, size_bytes: int | None) -> BlobHead | None:
-        if size_bytes is None:
-            return None
-        head_size_bytes = min(size_bytes, HEAD_SIZE_BYTES)
-        try:
-            return BlobHead(
-                size_bytes, self.read(blob_id, 0, head_size_bytes) if size_bytes else b""
-            )
-        except DeviceUnavailableError:
-            raise
-        except (DeviceError, FileNotFoundError):
-            return None
-
     @override
-    def report(self) -> NodeReport | None:
+    def report(self) -> NodeReport:
         response = self._send_request("GET", "/report")
-        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
-            return None
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         try:
@@ -634,7 +540,7 @@ class ReplicaClient(BlobPeer):
     @override
     def watermark(self) -> Watermark:
         response = self._send_request("GET", "/watermark", size_bytes_max=WATERMARK_SIZE_BYTES_MAX)
-        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
+        if response.status == HTTPStatus.NOT_FOUND:  # the previous release
             return Watermark.at(self._get_struct("/floor", NUMBER)[0])
         if response.status != HTTPStatus.OK or not response.is_complete:
             raise self._peer_error(response)
@@ -642,10 +548,6 @@ class ReplicaClient(BlobPeer):
             return decode_node_watermark(bytes(response.body))
         except MalformedMessageError as error:
             raise DeviceError(f"node {self.name} sent an invalid response: {error}") from error
-
-    @override
-    def repair_backlog(self) -> NodeWork:
-        return NodeWork(*self._get_struct("/work", BACKLOG))
 
     @override
     def disk_usage(self) -> DiskUsage:
@@ -687,24 +589,13 @@ class ReplicaClient(BlobPeer):
     @override
     def monitoring(self, query: str) -> bytes | None:
         response = self._send_request("GET", f"/monitoring/{query}")
-        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
+        if response.status == HTTPStatus.NOT_FOUND:  # the previous release
             return None
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         return bytes(response.body)
 
     # --- background operations
-
-    def submit(self, work: Callable[[], None]) -> bool:
-        """Runs `work`, which must not raise, on a thread.
-
-        Returns False if the client is closing.
-        """
-        try:
-            self._threads.submit(work)
-        except RuntimeError:
-            return False
-        return True
 
     @override
     def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
@@ -713,17 +604,18 @@ class ReplicaClient(BlobPeer):
         If the peer is unreachable, the request is dropped, and the peer later removes the blobs as
         orphans.
         """
-        with self.changed:
+        with self._lock:
             if self._is_unreachable or len(self._pending_deletes) > PENDING_DELETES_MAX:
                 return
             self._pending_deletes.extend(blob_ids)
             should_start, self._is_deleting = not self._is_deleting, True
         if should_start:
-            self.submit(self._delete)
+            with suppress(RuntimeError):  # this client is being closed
+                self._deleter.submit(self._delete)
 
     def _delete(self) -> None:
         while True:
-            with self.changed:
+            with self._lock:
                 count = min(len(self._pending_deletes), IDS_PER_REQUEST_MAX)
                 batch = [self._pending_deletes.popleft() for _ in range(count)]
                 if not batch:
@@ -751,32 +643,7 @@ class ReplicaClient(BlobPeer):
     ) -> None:
         span = self._begin_span("send replicas")
         on_done = _with_span_end(span, on_done)
-        if self._watch.uses_links:
-            self._link_for(len(batch)).send_batch(batch, on_done, may_skip, _trace_of(span))
-            return
-        if not self.wait_for_space(lambda: False):
-            on_done(False)  # noqa: FBT003 - a port calls it
-            return
-        self.add_waiting_bytes(len(batch))
-
-        def send() -> None:
-            is_stored = False
-            try:
-                response = self._send_request(
-                    "POST", "/batch", batch, {**span.headers}, timeout_s=SYNC_TIMEOUT_S
-                )
-                is_stored = response.status == HTTPStatus.OK
-                if not is_stored:
-                    _logger.warning("failed to send replicas: %s", self._peer_error(response))
-            except DeviceUnavailableError as error:
-                _logger.debug("failed to send replicas: %s", error)
-            finally:
-                self.add_waiting_bytes(-len(batch))
-                on_done(is_stored)
-
-        if not self.submit(send):
-            self.add_waiting_bytes(-len(batch))
-            on_done(False)  # noqa: FBT003 - a port calls it
+        self._link_for(len(batch)).send_batch(batch, on_done, may_skip, _trace_of(span))
 
     @override
     def send(
@@ -787,38 +654,13 @@ class ReplicaClient(BlobPeer):
         may_skip: Callable[[], bool] = never_skip,
     ) -> ReplicaUpload:
         span = self._begin_span("send replica")
-        if self._watch.uses_links:
-            on_done = _with_span_end(span, on_done)
-            link, direct, trace = self._bulk_link, self._direct, _trace_of(span)
-            if direct is None or not (size_bytes and direct.is_fragment(blob_id)):
-                return link.send(blob_id, size_bytes, on_done, may_skip, trace)
-            send = partial(link.send, blob_id, size_bytes, may_skip=may_skip, trace=trace)
-            fragment = Fragment(blob_id, size_bytes, on_done, may_skip, send)
-            return direct.send(fragment, is_reachable=not self.is_unreachable)
-        return HttpsUpload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
-
-    def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:
-        """Waits until the send queue has space or the `should_stop` callback returns True.
-
-        Returns whether the peer is reachable.
-
-        The wait is bounded, because every queued item is sent or abandoned within a timeout.
-        """
-        with self.changed:
-            while (
-                not self._is_unreachable
-                and not should_stop()
-                and self.waiting_bytes >= WAITING_BYTES_MAX
-            ):
-                self.changed.wait()
-            return not self._is_unreachable
-
-    def add_waiting_bytes(self, size_bytes: int) -> None:
-        """Adjusts the number of bytes that are queued for sending."""
-        with self.changed:
-            self.waiting_bytes += size_bytes
-            if size_bytes < 0:
-                self.changed.notify_all()
+        on_done = _with_span_end(span, on_done)
+        link, direct, trace = self._bulk_link, self._direct, _trace_of(span)
+        if direct is None or not (size_bytes and direct.is_fragment(blob_id)):
+            return link.send(blob_id, size_bytes, on_done, may_skip, trace)
+        send = partial(link.send, blob_id, size_bytes, may_skip=may_skip, trace=trace)
+        fragment = Fragment(blob_id, size_bytes, on_done, may_skip, send)
+        return direct.send(fragment, is_reachable=not self.is_unreachable)
 
 
 def _trace_of(span: Span) -> str:
@@ -872,21 +714,3 @@ class _LinkRead(PendingRead):
         if isinstance(outcome, Exception):
             raise outcome
         return _require_full_range(self._name, self._size_bytes, outcome)
-
-
-class _PendingRead(PendingRead):
-    """A read in progress.
-
-    The `result` callback waits for the data for a given number of seconds, and raises TimeoutError
-    if the read has not finished by then.
-    """
-
-    def __init__(self, result: Callable[[float], Buffer]) -> None:
-        self._result = result
-
-    @override
-    def wait(self, seconds: float) -> Buffer | None:
-        try:
-            return self._result(seconds)
-        except TimeoutError:
-            return None

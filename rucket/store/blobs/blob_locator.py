@@ -9,7 +9,6 @@ from rucket.model.errors import (
     DeviceError,
     OperatingError,
 )
-from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.model.identifiers.slot_ids import slot_count_of, slot_of
 from rucket.store.blobs.blob_ids import (
     PackedOrigin,
@@ -21,7 +20,7 @@ from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.slot_disks import SlotDisks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rucket.model.names import BlobId
     from rucket.store.blobs.device_space import DeviceSpace
@@ -41,7 +40,6 @@ class BlobLocator:
         self,
         table: DeviceTable,
         space: DeviceSpace,
-        cluster_version: Callable[[], int],
         *,
         has_replicas: bool,
         has_relocated_blobs: bool,
@@ -50,8 +48,6 @@ class BlobLocator:
         self.slots = SlotDisks(self)
         self._table = table
         self._space = space
-        self._cluster_version = cluster_version
-        self._has_replicas = has_replicas
         self._has_relocated_blobs = has_relocated_blobs
         self._locations: dict[bytes, int] = {}
 
@@ -65,13 +61,9 @@ class BlobLocator:
             if located is not None:
                 return located
             is_foreign = blob_id[1] not in self._table.devices or coding_of(blob_id) is not None
-            if is_foreign and self.uses_mirrors():
+            if is_foreign:
                 return self._table.spread.ranked(blob_id)[0]
         return self.origin_device(blob_id)
-
-    def uses_mirrors(self) -> bool:
-        """Returns whether small replicas are packed into mirrors."""
-        return self._has_replicas and self._cluster_version() >= MIRRORS_VERSION
 
     def record_location(self, blob_id: BlobId, number: int) -> None:
         """Caches which device holds a blob. The rest of its segment is probably there too."""
@@ -98,10 +90,10 @@ class BlobLocator:
             yield from self._slot_search_order(blob_id)
             return
         if not self.is_spread:
-            yield from self._legacy_search_order(blob_id)
+            yield from self._origin_search_order(blob_id)
             return
         first = self.device_of(blob_id)
-        if coding_of(blob_id) is not None and self.uses_mirrors():
+        if coding_of(blob_id) is not None:
             # Two devices may hold different fragments, and all processes must find the same file.
             first = self._table.spread.ranked(blob_id)[0]
         if first in self._table.devices:
@@ -123,7 +115,7 @@ class BlobLocator:
                 searched.add(number)
                 yield number
 
-    def _legacy_search_order(self, blob_id: BlobId) -> Iterator[int]:
+    def _origin_search_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may hold a blob when replica spreading is not in use."""
         first = self.origin_device(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._table.devices)
@@ -137,8 +129,8 @@ class BlobLocator:
 
     def write_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may store a new replica, best first."""
-        if not (self.is_spread and self.uses_mirrors()):
-            return self._legacy_write_order(blob_id)
+        if not self.is_spread:
+            return self._origin_write_order(blob_id)
         ranked = self._table.spread.ranked(blob_id)
         order = [number for number in ranked if not self._table.is_unresponsive(number)]
         # A node must not hold two different fragments of a blob, so an existing file takes
@@ -147,7 +139,7 @@ class BlobLocator:
             order.sort(key=lambda number: not self._holds(number, blob_id))
         return iter(dict.fromkeys((*order, *ranked)))
 
-    def _legacy_write_order(self, blob_id: BlobId) -> Iterator[int]:
+    def _origin_write_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the device that is encoded in the blob ID, followed by the substitute devices.
 
         General-purpose substitutes come first. Within each kind, the emptiest device comes first.
@@ -157,7 +149,7 @@ class BlobLocator:
             yield first
         substitutes = [
             each
-            for each in self._legacy_search_order(blob_id)
+            for each in self._origin_search_order(blob_id)
             if each != first and not self._table.refuses_writes(each)
         ]
         yield from sorted(
@@ -172,7 +164,7 @@ class BlobLocator:
         """See `ReplicaStore.device_for_replica`."""
         if slot_of(blob_id) is not None:
             ranked: Sequence[int] = self.slots.ranked(blob_id)
-        elif self.is_spread and self.uses_mirrors():
+        elif self.is_spread:
             ranked = self._table.spread.ranked(blob_id)
         else:
             return self.origin_device(blob_id)

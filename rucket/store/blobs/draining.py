@@ -243,6 +243,7 @@ class DeviceDrain:
             source.packed.clock,
             referenced_by_prefix,
             lambda blob_id: node_blobs.is_on_other_device(blob_id, number),
+            is_summarizing=False,
         )
         self._packed = source.packed
         self._directory = source.packed.directory

@@ -6,9 +6,8 @@
   device was ever drained or if the node stores replicas.
 - `adopt` copies a blob from a draining device to another device, under the same ID.
 - `create_replica` spreads replicas over the devices by capacity, and packs small replicas into
-  mirrors. Before cluster version 5, it stores each replica as a file on the device encoded in the
-  blob ID, where older releases look for it. If that device is not writable, it uses any other
-  device.
+  mirrors. A replica that an earlier release has stored may instead be a file on the device encoded
+  in the blob ID.
 - The fragments of a blob with several slots are on different disks
   (`rucket.store.blobs.slot_disks`). `list_ids` and `delete` treat them as one blob.
 
@@ -85,7 +84,6 @@ class NodeBlobs(Blobs):
         stalled_s: Returns how long a device has made no progress on this process's pending I/O.
         waiting_for: Reports the calls of fragment writers to the source of `stalled_s`.
         has_replicas: Whether the node may store replicas, which can be on any device.
-        cluster_version: Returns the active cluster version without blocking.
         opens_fragments: Whether `open` returns this node's fragment of an erasure-coded blob. This
             must be False if the caller would treat those bytes as the whole blob.
         explain_missing: Raises a more specific error for a blob that no device has, if it can.
@@ -106,7 +104,6 @@ class NodeBlobs(Blobs):
         stalled_s: Callable[[int], float] = lambda _: 0.0,
         waiting_for: WaitRecorder = ignore_wait,
         has_replicas: bool = False,
-        cluster_version: Callable[[], int] = lambda: 0,
         opens_fragments: bool = True,
         explain_missing: Callable[[BlobId], None] = lambda _: None,
         reported_classes: ReportedClasses = UNKNOWN_CLASSES,
@@ -121,7 +118,6 @@ class NodeBlobs(Blobs):
         self._locator = BlobLocator(
             self._table,
             self._space,
-            cluster_version,
             has_replicas=has_replicas,
             has_relocated_blobs=has_relocated_blobs,
         )
@@ -312,11 +308,7 @@ class NodeBlobs(Blobs):
                 blob_id, size_bytes or 0, lambda blobs: blobs.create_replica(blob_id, size_bytes)
             )
         is_small = size_bytes is not None and size_bytes <= BLOB_SIZE_BYTES_MAX
-        if (
-            is_small
-            and isinstance(blob_origin(blob_id), PackedOrigin)
-            and self._locator.uses_mirrors()
-        ):
+        if is_small and isinstance(blob_origin(blob_id), PackedOrigin) and self._has_replicas:
             return BufferedReplica(blob_id, self.store_replicas)
         number, writer = self._write_to_replica_device(
             blob_id, size_bytes or 0, lambda blobs: blobs.create_replica(blob_id, size_bytes)
@@ -344,7 +336,6 @@ class NodeBlobs(Blobs):
 
     def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Stores complete replicas durably. If an error is raised, some may already be stored."""
-        uses_mirrors = self._locator.uses_mirrors()
         first_choices: dict[bytes, int] = {}
         batches: dict[int, list[tuple[BlobId, Buffer]]] = {}
         for replica in replicas:
@@ -357,7 +348,7 @@ class NodeBlobs(Blobs):
             batches.setdefault(first_choices[prefix], []).append(replica)
         for batch in batches.values():
             blob_id, size_bytes = batch[0][0], sum(len(data) for _, data in batch)
-            write = functools.partial(_write_batch, replicas=batch, uses_mirrors=uses_mirrors)
+            write = functools.partial(_write_batch, replicas=batch, uses_mirrors=self._has_replicas)
             number, _ = self._write_to_replica_device(blob_id, size_bytes, write)
             self._space.record_write(number, size_bytes)
             self._locator.record_location(blob_id, number)

@@ -44,7 +44,6 @@ from rucket.model.messages.holding_messages import (
     encode_held,
 )
 from rucket.model.messages.replica_messages import (
-    BACKLOG,
     BATCH_SIZE_BYTES_MAX,
     CRC,
     CRC_HEADER,
@@ -205,9 +204,6 @@ class ReplicaApp:
             case "GET", "/floor":  # The leader runs the previous release, which ignores pins.
                 watermark = await self._tasks.run_blocking(self._watermark)
                 return HTTPStatus.OK, [], NUMBER.pack(watermark.oldest_hlc)
-            case "GET", "/work":
-                report = await self._tasks.run_blocking(self._report)
-                return HTTPStatus.OK, [], BACKLOG.pack(*msgspec.structs.astuple(report.work))
             case "GET", "/report":
                 report = await self._tasks.run_blocking(self._report)
                 return HTTPStatus.OK, [], msgspec.json.encode(report)
@@ -239,6 +235,7 @@ class ReplicaApp:
             case "POST", "/delete":
                 await self._delete(await _read_ids(self._tasks, scope, receive))
                 return HTTPStatus.OK, [], b""
+            # The previous release transfers blobs with these three requests while its index is new.
             case "POST", "/batch":
                 await self._receive_batch(scope, receive)
                 return HTTPStatus.OK, [], b""

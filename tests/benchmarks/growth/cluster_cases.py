@@ -29,7 +29,6 @@ from rucket.model.messages.group_messages import (
 from rucket.model.records import ClusterNode
 from rucket.ports.cluster import NodeReport
 from rucket.service.admin.redundancy_survey import find_lost_objects
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode, ForgetGarbage
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, packed_blob_id
 from rucket.store.log_cursors import LogCursors
@@ -82,7 +81,6 @@ class PeerCluster:
         index = server.resources.open_index()
         groups = GroupDigestVerifier(self.store, lambda: nullcontext(index))
         self.members = Members(_OWN, lambda node: _Peer(node.name, self.store, groups))
-        self.members.cluster_version = NEWEST_CLUSTER_VERSION
         self.set_nodes(names)
 
     def _open_blobs(self, storage: Any) -> Any:
@@ -90,7 +88,6 @@ class PeerCluster:
             storage.directory,
             storage,
             has_peers=True,
-            cluster_version=lambda: NEWEST_CLUSTER_VERSION,
         )
         for device in devices.by_number.values():
             self.server.resources.register(device)

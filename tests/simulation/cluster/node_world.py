@@ -140,7 +140,6 @@ def fragments_per(placement: PlacementChoice) -> FragmentsPer:
 
 def _update(members: Members, known: KnownCluster) -> None:
     members.is_rebalancing_enabled = known.is_rebalancing_enabled
-    members.cluster_version = known.version
     members.update(known.nodes, known.policy)
 
 
@@ -303,7 +302,6 @@ class NodeWorld(World):
             sync,
             is_placed_locally=members.should_hold_token,
             has_peers=True,
-            cluster_version=lambda: members.cluster_version,
         )
 
     def _blobs(self, process: Process, random: SimulatedRandom, devices: NodeDevices) -> Blobs:

@@ -47,8 +47,8 @@ class SeededRun(Cluster):
     async def live(self) -> None:
         """See `Cluster.live`."""
         spawn = self.client_tasks.spawn
+        upgrade = spawn(self.upgrade(), "upgrade")
         await self.start()
-        upgrade = spawn(self._upgrade_soon(), "upgrade")
         await self.write_all(_PRELOADED_KEYS)
         revocations = Revocations(self)
         await revocations.prepare()
@@ -91,10 +91,6 @@ class SeededRun(Cluster):
         await self.check_final_state()
         if self.placement.rule == Rule.ZONE_AWARE:
             self.note(Situation.ZONES)
-
-    async def _upgrade_soon(self) -> None:
-        await self.sleep(self.random.choice((0.0, 0.0, 4.0)) * self.random.random())
-        await self.upgrade()
 
     def _crash_repeatedly(self, node: Node) -> None:
         nemesis = Nemesis(node, self.plan.crash_pause_s_max, disk_fails=False)

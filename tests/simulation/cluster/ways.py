@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.model.watermark import Watermark
-    from rucket.ports.cluster import NodeReport, NodeWork
+    from rucket.ports.cluster import NodeReport
     from rucket.ports.log import LogEntry
     from rucket.ports.replicas import DiskCounts
     from tests.simulation.cluster.node_world import NodeWorld
@@ -335,10 +335,6 @@ class Way:
     def report(self) -> NodeReport:
         """See `BlobPeer.report`."""
         return self._send_request(lambda far, _own: far.report())
-
-    def repair_backlog(self) -> NodeWork:
-        """See `BlobPeer.repair_backlog`."""
-        return self.report().work
 
     def disk_usage(self) -> DiskUsage:
         """See `BlobPeer.disk_usage`."""

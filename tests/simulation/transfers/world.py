@@ -16,7 +16,6 @@ from rucket.cluster.members import Members, holders_of
 from rucket.model.errors import CorruptionError
 from rucket.model.records import ClusterNode
 from rucket.service.upload_memory import TransferMemory, UploadMemory
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.wire.internode.link_server import LinkService
 from tests.simulator.links import InlineLink, ScheduledLink
@@ -130,7 +129,6 @@ class TransferWorld:
         self.local = self.nodes["n0"]
         self.members = Members("n0", lambda node: self.nodes[node.name])
         self.members.update(ClusterNode(name, name) for name in names)
-        self.members.cluster_version = NEWEST_CLUSTER_VERSION
         self.memory = UploadMemory(memory_bytes)
         self._threads = SimulatedThreads(self.process)
         self._tokens = SimulatedRandom(self.scheduler, "ids")

@@ -28,7 +28,6 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.upload_memory import UploadMemory
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_flags import DeviceFlags
@@ -208,7 +207,6 @@ class Node:
             self.port,
             self.tls[1],
             timeout_s=WAIT_S_MAX,
-            has_link=self.has_link,
             patience=PATIENCE_MAX,
         )
 
@@ -220,7 +218,6 @@ def client_of(
     server_name: str = "",
     timeout_s: float = RESPONSE_TIMEOUT_S,
     *,
-    has_link: bool = True,
     trusted_network: bytes = b"",
     is_tls_only: bool = False,
     patience: float = 1.0,
@@ -228,7 +225,7 @@ def client_of(
     """A node on this machine, as another member has it."""
     clock = SystemClock()
     client = HttpClient(f"https://{HOST}:{port}", timeout_s, tls, server_name, clock)
-    made = ReplicaClient(
+    return ReplicaClient(
         name,
         client,
         clock,
@@ -237,8 +234,6 @@ def client_of(
         is_tls_only=is_tls_only,
         patience=lambda: patience,
     )
-    made._watch.uses_links = has_link
-    return made
 
 
 class Cluster:
@@ -282,7 +277,6 @@ class Cluster:
             for total, writable in [counts.get(name, (1, 1))]
         ]
         for members in self.members:
-            members.cluster_version = NEWEST_CLUSTER_VERSION
             for unused in members.update(nodes, policy):
                 unused.close()
 
@@ -301,14 +295,12 @@ def running_cluster(
     count: int = 3,
     redundancy: Redundancy = DEFAULT_REDUNDANCY,
     *,
-    has_link: bool = True,
     disk_count: int = 1,
 ) -> Iterator[Cluster]:
     """A cluster whose nodes are up."""
     loop = ServiceLoop()
     nodes = [Node(root, f"node-{number}", loop, disk_count) for number in range(count)]
     for node in nodes:
-        node.has_link = has_link
         node.start()
     made = Cluster(nodes, redundancy)
     try:

@@ -24,7 +24,6 @@ from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.net.cluster.direct_uploads import DirectUploads, Fragment
 from rucket.runtime.system import SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.device_flags import DeviceFlag
 from tests.support.polling import wait_until
@@ -51,7 +50,7 @@ def _start_node(root):
 
     def sibling(address=ADDRESS):
         link = BoardLink(board, "writer")
-        return MachineSibling(link, "owner", address, storage, lambda: NEWEST_CLUSTER_VERSION)
+        return MachineSibling(link, "owner", address, storage)
 
     own = open_node_devices(storage.directory, storage, has_peers=True)
     return SimpleNamespace(disks=disks, board=board, sibling=sibling, own=own)

@@ -13,7 +13,6 @@ from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError
-from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.ports.index import Table
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.unit.jobs.scrubbing.scrub_world import ScrubWorld
@@ -31,9 +30,7 @@ def test_forgetting_a_device_accounts_for_the_replicas_that_it_held(tmp_path: Pa
     prepare_node_devices(storage)
     directory = storage.directory
     copies = [segment_of([9000], bytes([n]) * 6, device=1)[0] for n in range(40)]
-    member = open_node_devices(
-        directory, storage, has_peers=True, cluster_version=lambda: MIRRORS_VERSION
-    )
+    member = open_node_devices(directory, storage, has_peers=True)
     with closing(member):
         member.blobs.store_replicas(copies)
         lost = [blob_id for blob_id, _ in member.by_number[2].walk_ids(None)]

@@ -78,7 +78,7 @@ class MirrorCompactor:
     Args:
         referenced_blobs: Returns the referenced blob IDs that start with a prefix.
         is_on_other_device: Returns whether another device has a blob.
-        may_summarize: Returns whether the data directory's format allows summaries.
+        is_summarizing: Whether to use and write summaries, which a drain does not.
 
     Attributes:
         usage: The space usage of each mirror that remained after the last pass, by ID prefix.
@@ -90,10 +90,10 @@ class MirrorCompactor:
         clock: Clock,
         referenced_blobs: Callable[[bytes], Iterator[bytes]],
         is_on_other_device: Callable[[BlobId], bool] = lambda _: False,
-        may_summarize: Callable[[], bool] = lambda: False,
+        *,
+        is_summarizing: bool = True,
     ) -> None:
-        self._may_summarize = may_summarize
-        self._is_summarizing = False
+        self._is_summarizing = is_summarizing
         self._summaries = blobs.summaries
         self._disk = blobs.disk
         self._directory = blobs.directory
@@ -136,9 +136,6 @@ class MirrorCompactor:
 
     def _reusable_usage(self) -> dict[bytes, MirrorUsage]:
         """Returns the previous pass's results, except for mirrors that need a new summary."""
-        was_summarizing, self._is_summarizing = self._is_summarizing, self._may_summarize()
-        if self._is_summarizing != was_summarizing:
-            return {}
         summarized = self._summaries.file_ids() if self._is_summarizing else set()
         return {
             prefix: usage

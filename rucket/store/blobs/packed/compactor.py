@@ -132,7 +132,6 @@ class Compactor:
         referenced_blobs: Looks up the referenced blobs in the index.
         dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
         mirrors: Compacts the mirrors of the same device at the start of each pass.
-        may_summarize: Returns whether the data directory's format allows summaries.
     """
 
     def __init__(
@@ -143,10 +142,7 @@ class Compactor:
         dead_ratio_min: float,
         observer: DevicePackedMetrics,
         mirrors: MirrorPass | None = None,
-        may_summarize: Callable[[], bool] = lambda: False,
     ) -> None:
-        self._may_summarize = may_summarize
-        self._is_summarizing = False
         self._summaries = blobs.summaries
         self._mirrors = mirrors
         self._blobs = blobs
@@ -195,16 +191,14 @@ class Compactor:
         self._update_metrics()
         if self._scans:
             yield from self._compact_candidates()
-        if self._is_summarizing:
-            self._summaries.discard_others(self._scans)
+        self._summaries.discard_others(self._scans)
         self._update_metrics()
 
     def _reusable_scans(self) -> dict[bytes, _SegmentScan]:
         """Returns the previous pass's results, except for segments that need a new summary."""
-        was_summarizing, self._is_summarizing = self._is_summarizing, self._may_summarize()
-        if self._damaged_maps or self._is_summarizing != was_summarizing:
+        if self._damaged_maps:
             return {}
-        summarized = self._summaries.file_ids() if self._is_summarizing else set()
+        summarized = self._summaries.file_ids()
         return {
             segment_id: scan
             for segment_id, scan in self._scans.items()
@@ -376,14 +370,14 @@ class Compactor:
             if cached and is_mtime_stable and cached.modified_ms == modified_ms:
                 self._scans[segment_id] = cached
                 return
-            file = self._disk.open(path, writable=self._is_summarizing)
+            file = self._disk.open(path, writable=True)
         except FileNotFoundError:
             return
         try:
             if not file.try_lock():
                 return
             scanned_ms = self._clock.wall_ms()
-            summary = self._summaries.load(segment_id) if self._is_summarizing else None
+            summary = self._summaries.load(segment_id)
             if summary is not None and (
                 (cached is not None and cached.has_only_live)
                 or self._survey.are_all_live(segment_id, summary.live_records())
@@ -399,7 +393,7 @@ class Compactor:
                 )
                 yield _SUMMARY_COST_BYTES + _HEADER_COST_BYTES * len(summary.newly_deleted)
                 return
-            has_begun = self._is_summarizing and self._summaries.begin(segment_id, file)
+            has_begun = self._summaries.begin(segment_id, file)
             contents = yield from self._scan_contents(file, segment_id, path)
             if contents.live:  # A power failure may leave a segment without header and records.
                 self._check_header(file, segment_id, path)

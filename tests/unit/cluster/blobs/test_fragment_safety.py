@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
@@ -168,24 +167,6 @@ def test_a_drain_trusts_only_a_recent_census(nodes, pause_s):
     header = own.head_of(blob_id, HEADER_SIZE_BYTES).data
 
     assert is_counted(own, members, clock, blob_id, header) == (pause_s == 0)
-
-
-def test_a_node_of_an_earlier_release_is_asked_blob_by_blob(nodes: Nodes) -> None:
-    """That release refuses the request for many headers."""
-    with closing(nodes.cluster.nodes[1].client()) as client:
-        blob_ids = [*nodes.blob_ids, new_coded_blob_id(0, 4, 2, SystemRandom())]
-        expected, ask = client.heads(blob_ids), client._send_request
-        client._send_request = lambda method, path, *rest, **options: ask(
-            method,
-            path.replace("/heads", "/unknown").replace("/report", "/unknown"),
-            *rest,
-            **options,
-        )
-
-        assert client.heads(blob_ids) == expected
-        assert expected[0] is not None
-        assert expected[-1] is None
-        assert client.report() is None
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -155,17 +155,6 @@ def test_widening_starts_again_when_space_returns(tmp_path, full):
         assert widening.stable_period() not in (None, before)
 
 
-@pytest.mark.slow
-def test_the_space_of_a_peer_that_does_not_report_it_is_requested(tmp_path, monkeypatch):
-    monkeypatch.setattr(replica_client, "USAGE_INTERVAL_S", 0.0)
-    with running_cluster(tmp_path, 2) as cluster:
-        cluster.nodes[1].links._measure_space = None
-        (peer,) = cluster.clients[0]
-        peer._estimate_space = lambda usage: usage.size_bytes + 7
-
-        wait_until(lambda: peer.space_bytes == 7, timeout_s=WAIT_S_MAX)
-
-
 @pytest.mark.parametrize("space_bytes", [-5, 0, 1, 1000, 3 * MIB + 1, 1 << 50])
 def test_advertised_space_is_rounded_down_by_at_most_a_quarter(space_bytes):
     exact_bytes = min(max(space_bytes, 0), AMPLE_BYTES)

@@ -16,7 +16,6 @@ from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.erasure import Profile, coder_for
-from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.messages.group_messages import (
     GroupDigest,
     decode_bulk_read,
@@ -217,19 +216,6 @@ def test_repair_rests_while_no_node_can_deliver_a_blob(keeping: Keeping) -> None
 
     assert 0 in [keeping.repairer.step() for _ in range(5)]
     assert keeping.missing[0] == 1
-
-
-def test_older_clusters_get_no_new_requests(
-    keeping: Keeping, requests: Counter[tuple[str, str]]
-) -> None:
-    keeping.members.cluster_version = GROUPS_VERSION - 1
-    blob_ids, _ = _replicas(keeping, is_holder=True)
-    _replicas(keeping, is_holder=False)
-
-    keeping.run(later_s=3700)
-
-    assert _stored(keeping) == blob_ids
-    assert {path for _, path in requests} == {"/sizes"}
 
 
 def test_repair_is_notified_of_a_removal_that_races_with_a_placement_change(

@@ -81,15 +81,7 @@ def test_each_holder_receives_one_request_at_the_same_time(keeping, monkeypatch)
     assert requests == {"/packed": 2}
 
 
-@pytest.mark.parametrize("has_old_peers", [False, True])
-def test_a_mirror_that_was_just_removed_is_noticed(keeping, monkeypatch, has_old_peers):
-    send = ReplicaClient._send_request
-
-    def to_unknown_path(client, method, path, *rest, **options):
-        return send(client, method, path.replace("/packed", "/unknown"), *rest, **options)
-
-    if has_old_peers:
-        monkeypatch.setattr(ReplicaClient, "_send_request", to_unknown_path)
+def test_a_mirror_that_was_just_removed_is_noticed(keeping):
     for node in keeping.cluster.nodes[:2]:
         assert _at_risk(keeping) == []
         next(node.directory.rglob(f"{b'ghijkl'.hex()}.mirror")).unlink()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,10 +13,8 @@ from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import ClusterNode
-from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
-from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import read, running_cluster, write
 from tests.unit.fakes import FakeRandom
@@ -149,33 +147,6 @@ def test_a_replica_that_the_scrubber_does_not_find_is_fetched(keeping: Keeping) 
 
     assert read(keeping.own, blob_id) == b"data"
     assert keeping.missing == (0, 0)
-
-
-def test_small_blobs_are_fetched_several_at_once(
-    keeping: Keeping, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Each would take as long as a question and a sync."""
-    keeping.members.cluster_version = 4
-    blob_ids = [_written(keeping, b"%d" % number) for number in range(4)]
-    for blob_id in blob_ids:
-        keeping.put(blob_id.hex(), blob_id, 1)
-    steps: list[str] = []
-    ask, take = ReplicaClient.start_read, NodeBlobs.store_replicas
-
-    def noted_ask(self: ReplicaClient, *wanted: Any) -> Any:
-        steps.append("asked")
-        return ask(self, *wanted)
-
-    def noted_take(self: NodeBlobs, copies: Any) -> None:
-        steps.append(f"took {len(copies)}")
-        take(self, copies)
-
-    monkeypatch.setattr(ReplicaClient, "start_read", noted_ask)
-    monkeypatch.setattr(NodeBlobs, "store_replicas", noted_take)
-    keeping.run()
-
-    assert steps == ["asked"] * 4 + ["took 4"]
-    assert [read(keeping.own, blob_id) for blob_id in blob_ids] == [b"%d" % n for n in range(4)]
 
 
 def test_what_most_nodes_are_missing_of_is_fetched_first(

@@ -14,7 +14,7 @@ import pytest
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy, ReplicatedBlobs
 from rucket.cluster.placement import Policy
 from rucket.model.errors import DeviceUnavailableError, WriteQuorumError
-from rucket.net.cluster.https_upload import SYNC_TIMEOUT_S
+from rucket.net.cluster.link_client import SYNC_TIMEOUT_S
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id
@@ -41,9 +41,9 @@ CLOCK = SystemClock()
 MIB = 1024 * 1024
 
 
-@pytest.fixture(params=["link", "http"])
-def three(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    with running_cluster(tmp_path, has_link=request.param == "link") as made:
+@pytest.fixture
+def three(tmp_path: Path) -> Iterator[Cluster]:
+    with running_cluster(tmp_path) as made:
         yield made
 
 
@@ -211,7 +211,7 @@ def test_a_member_that_hangs_costs_one_short_wait(three: Cluster, *, shakes_hand
         if shakes_hands:
             shaking.start()
         port = silent.getsockname()[1]
-        clients = [client_of("silent", port, node.tls[1], has_link=node.has_link), other.client()]
+        clients = [client_of("silent", port, node.tls[1]), other.client()]
         members = members_of(node.name, clients)
         blobs = ReplicatedBlobs(node.own, members, SystemThreads(), SystemRandom(), SystemClock())
         data = _data(12 * MIB)

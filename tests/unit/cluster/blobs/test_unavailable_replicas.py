@@ -10,7 +10,6 @@ from rucket.cluster.blobs.missing_replicas import RECOUNT_S, MissingReplicaCount
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
-from rucket.model.feature_versions import SHARED_COUNTS_VERSION
 from rucket.model.records import ClusterNode
 from rucket.ports.cluster import Backlog, NodeReport, NodeWork
 from rucket.runtime.system import SystemRandom
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 class Cluster:
     """Nodes that count, and what rows name."""
 
-    def __init__(self, names: str, blob_ids: list[BlobId], shared_version: int = 0) -> None:
+    def __init__(self, names: str, blob_ids: list[BlobId], *, is_shared: bool = False) -> None:
         self.nodes = [ClusterNode(name, name) for name in names]
         self.blob_ids = sorted(blob_ids)
         self.index = FakeIndex()
@@ -40,7 +39,6 @@ class Cluster:
         for name in names:
             members = Members(name, self._connect)
             members.update(self.nodes)
-            members.cluster_version = shared_version or members.cluster_version
             fit = StripeLayoutCheck(None, members)  # type: ignore[arg-type]
             self.counts[name] = (
                 members,
@@ -50,7 +48,7 @@ class Cluster:
                     fit.is_too_wide,
                     Observer(self, name),
                     self.clock,
-                    is_index_shared=bool(shared_version),
+                    is_index_shared=is_shared,
                 ),
             )
 
@@ -124,7 +122,7 @@ def test_all_that_a_node_should_have_is_missing_while_it_is_away() -> None:
 def test_one_node_scans_a_shared_index_and_all_nodes_report_its_counts() -> None:
     blob_ids = _copied(50) + _coded(50, 4, 2)
     separate = Cluster("abcdefg", blob_ids)
-    shared = Cluster("abcdefg", blob_ids, SHARED_COUNTS_VERSION)
+    shared = Cluster("abcdefg", blob_ids, is_shared=True)
 
     for away, scanner in (("d", "a"), ("ad", "b"), ("d", "a")):
         separate.away = shared.away = set(away)
@@ -133,16 +131,6 @@ def test_one_node_scans_a_shared_index_and_all_nodes_report_its_counts() -> None
         assert 0 < shared.index.scanned_row_count < 1.5 * len(blob_ids)
         charged = [name for name, (_, count) in shared.found.items() if count and name not in away]
         assert charged == [scanner]
-
-
-def test_every_node_reports_its_share_until_the_upgrade_is_finalized() -> None:
-    cluster = Cluster("abcd", _copied(200), SHARED_COUNTS_VERSION - 1)
-    cluster.away = {"d"}
-
-    by_node, total = cluster.count()
-
-    assert by_node == {"d": total}
-    assert all(count for _, count in cluster.found.values())
 
 
 def test_only_the_groups_of_the_node_that_is_down_are_read() -> None:

@@ -4,22 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import msgspec
-
-from rucket.cluster.consensus.messages import Handshake, decode_envelopes, encode_envelope
 from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.disk.os_disk import OsDisk
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-
-class EarlierGreeting(msgspec.Struct, frozen=True, array_like=True, tag=17):
-    """As members said it before journals were compared."""
-
-    name: str
-    members: tuple[str, ...]
-    sequence_number: int
 
 
 def test_the_highest_number_of_each_voter_outlives_the_process(tmp_path: Path) -> None:
@@ -46,15 +35,3 @@ def test_a_damaged_memory_still_says_that_there_was_data(tmp_path: Path) -> None
 
     assert memory.had_data
     assert memory.record_numbers(["a/1"]) == ()
-
-
-def test_members_of_both_releases_understand_each_others_greetings() -> None:
-    """While a cluster is upgraded node by node."""
-    decode = msgspec.msgpack.Decoder(tuple[int, EarlierGreeting]).decode
-    earlier = EarlierGreeting("a/1", ("a/1", "b/1"), 7)
-    said = Handshake("a/1", ("a/1", "b/1"), 7, 9, (("b/1", 4),), had_data=True)
-
-    assert decode(encode_envelope((3, said))) == (3, earlier)
-    assert decode_envelopes([msgspec.msgpack.encode((3, earlier))]) == [
-        (3, Handshake("a/1", ("a/1", "b/1"), 7))
-    ]

@@ -19,9 +19,7 @@ from rucket.daemon.membership.cluster_nodes import (
 )
 from rucket.model.records import NodeState, PlacementChoice, StreamPosition
 from rucket.ports.cluster import ClusterView, MemberView
-from rucket.ports.index import Table
-from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.commands import ChangeClusterNode, NoteStream, RaiseClusterVersion
+from rucket.state.commands import ChangeClusterNode, NoteStream
 from rucket.state.rows import agreed_placement, cluster_nodes
 from tests.unit.fakes import Node
 
@@ -83,7 +81,6 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
 
     async def scenario() -> None:
         node = Node()
-        node.index.delete(Table.META, CLUSTER_VERSION)
 
         async def describe(cluster: ClusterSettings) -> tuple[str, PlacementChoice | None]:
             surplus = SimpleNamespace(is_drained=False)
@@ -95,9 +92,7 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
                 (row,) = [each for each in cluster_nodes(snapshot) if each.name == "a"]
                 return row.location, agreed_placement(snapshot).choice
 
-        assert await describe(cluster) == ("zone=z", None)
         assert read_cluster(node.index, cluster).policy is None
-        await node.commits.commit(RaiseClusterVersion(b"v" * 16, 3))
         wanted = PlacementChoice("zone-aware", 4)
         assert await describe(cluster) == ("zone=z,host=h", wanted)
         assert read_cluster(node.index, cluster).policy[:4] == (Rule.ZONE_AWARE, 4, True, False)

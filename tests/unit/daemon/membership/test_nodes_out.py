@@ -13,14 +13,11 @@ from rucket.cluster.down_nodes import DownNodeTracker
 from rucket.cluster.members import Members
 from rucket.daemon.membership import failure_detection
 from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
-from rucket.model.errors import DeviceUnavailableError, InvalidRequest
+from rucket.model.errors import DeviceUnavailableError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.cluster import ClusterView, MemberView, NodeReport
-from rucket.ports.index import Table
 from rucket.ports.replicas import DiskUsage
-from rucket.service.admin.cluster_administration import announce_maintenance
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode
 from rucket.state.rows import cluster_nodes
 from tests.support.polling import wait_until_async
@@ -48,8 +45,8 @@ class _Region(FakeCluster):
 _AGREEING = {"two": NodeReport(down=("four",)), "three": NodeReport(down=("four",))}
 
 
-def _way(reports: dict[str, NodeReport | None], node: Any) -> Any:
-    def report() -> NodeReport | None:
+def _way(reports: dict[str, NodeReport], node: Any) -> Any:
+    def report() -> NodeReport:
         if node.name not in reports:
             raise DeviceUnavailableError(f"node {node.name} is down")
         return reports[node.name]
@@ -63,7 +60,7 @@ def _way(reports: dict[str, NodeReport | None], node: Any) -> Any:
 
 
 async def _out(
-    region: _Region, *, version: int = 3, reports: dict[str, NodeReport | None] = _AGREEING
+    region: _Region, *, reports: dict[str, NodeReport] = _AGREEING
 ) -> tuple[ServiceContext, list[str]]:
     """Which nodes are out after a while."""
     gateway = gateway_of(region)
@@ -71,7 +68,6 @@ async def _out(
     for name in NAMES:
         commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
         await gateway.commits.commit(ChangeClusterNode(commit_id, name, f"{name}:9002"))
-    index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2, "big"))
     with index.snapshot() as snapshot:
         nodes = cluster_nodes(snapshot)
     members = Members("one", partial(_way, reports))
@@ -114,26 +110,17 @@ def test_the_node_that_leads_takes_another_one_for_out() -> None:
         ({}, []),
         ({"two": NodeReport(), "three": NodeReport()}, []),
         ({"two": NodeReport(), "three": NodeReport(down=("four",))}, ["four"]),
-        ({"two": None, "three": None}, ["four"]),
         (
             {"two": NodeReport(), "three": NodeReport(), "four": NodeReport(has_storage=False)},
             ["four"],
         ),
     ],
-    ids=["no blob port", "others reach it", "majority", "earlier release", "no usable device"],
+    ids=["no blob port", "others reach it", "majority", "no usable device"],
 )
 def test_the_view_of_the_leader_alone_marks_no_node_as_out(
-    reports: dict[str, NodeReport | None], out: list[str]
+    reports: dict[str, NodeReport], out: list[str]
 ) -> None:
     """Most live nodes must agree, unless the node itself reports that it has no storage."""
     region = _Region()
     region.roles = ("leader", "follower", "follower", "follower")
     assert asyncio.run(_out(region, reports=reports))[1] == out
-
-
-async def test_nothing_of_it_is_in_the_log_before_all_nodes_know_it() -> None:
-    """Those of the release before would place blobs otherwise."""
-    gateway, out = await _out(_Region(), version=2)
-    assert out == []
-    with pytest.raises(InvalidRequest, match="all nodes"):
-        await announce_maintenance(gateway, "two", 60)

@@ -18,7 +18,6 @@ from rucket.ports.index import Table
 from rucket.ports.replicas import DiskCounts
 from rucket.service.admin.capacity import read_cluster_map
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
 from rucket.state.kept_tolerance import keep_tolerance
 from tests.unit.fakes import Node
@@ -102,14 +101,6 @@ async def test_the_operator_can_accept_a_lower_tolerance():
     assert await cluster.run(1, 1, accepted_tolerance=1) == ("4+2", (1, 2))
 
 
-async def test_a_disk_is_not_reported_while_other_nodes_may_ignore_the_tolerance():
-    cluster = await Cluster().form([1] * 5)
-    cluster.node.index.put(Table.META, CLUSTER_VERSION, (8).to_bytes(2))
-
-    assert await cluster.run(0, 2) == ("3+2", (2, 2))
-    assert [each.disk_count for each in cluster.map().nodes] == [1] * 5
-
-
 async def test_a_joining_node_with_several_disks_does_not_lower_the_tolerance():
     cluster = await Cluster().form([1] * 4)
     cluster.node.index.put(Table.BLOB_REFERENCES, b"b" * 16, b"\x01")
@@ -128,10 +119,8 @@ async def test_a_forming_cluster_uses_all_of_its_disks(has_blobs):
     assert layouts[-1] == ("2+2", (1, 2))
 
 
-@pytest.mark.parametrize("version", [8, 9])
-async def test_disks_that_are_added_at_the_same_time_do_not_lower_the_tolerance(version):
+async def test_disks_that_are_added_at_the_same_time_do_not_lower_the_tolerance():
     cluster = await Cluster(copies=4).form([1] * 3)
-    cluster.node.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
     _, before = cluster.layout()
 
     reports = []
@@ -139,8 +128,9 @@ async def test_disks_that_are_added_at_the_same_time_do_not_lower_the_tolerance(
         settings = ClusterSettings.model_construct(node_id=row.name, copies=4)
         keeper = ToleranceKeeper(cluster.context, cluster.node.index, settings)
         report = ChangeClusterNode(new_commit_id(cluster.context), row.name, disk_count=2)
-        reports.append(await keeper.check(report, row))
-    for report in filter(None, reports):
+        await keeper.prepare(report, row)
+        reports.append(report)
+    for report in reports:
         await cluster.context.commits.commit(report)
 
     assert cluster.layout()[1].covers(before)

@@ -6,14 +6,12 @@ import asyncio
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.wiring.build import build_gateway, build_maintenance, build_watermark_reader
 from rucket.daemon.wiring.replicas import serve_replicas
 from rucket.datadir.run_files import peer_health_file
 from rucket.devices.node_devices import open_node_devices
 from rucket.model.algorithms.health import Health
-from rucket.model.feature_versions import LINK_VERSION
 from rucket.runtime.system import SystemClock
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from tests.support.polling import wait_until_async
@@ -38,7 +36,7 @@ def _close(parts: GatewayParts) -> None:
     parts.index.close()
 
 
-async def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
+async def test_a_gateway_writes_and_reads_replicas_on_the_link(tmp_path: Path) -> None:
     peers = _peers()
     here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
     tls = identity_of(there.cluster, SystemClock()).server
@@ -52,17 +50,14 @@ async def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> N
             gateway_of(FakeCluster()),
         )
         parts = build_gateway(here, RowVersions(bytearray(SIZE_BYTES)))
-        known, run = read_cluster(parts.index, here.cluster), parts.tasks.run_blocking
-        found = []
-        for version in (LINK_VERSION - 1, LINK_VERSION):
-            parts.cluster.update(known._replace(version=version))
-            blob_id = await run(write, parts.context.blobs, b"data")
-            found.append(await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9))
+        run = parts.tasks.run_blocking
+        blob_id = await run(write, parts.context.blobs, b"data")
+        found = await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9)
         await asyncio.to_thread(_close, parts)
         await service.stop(WAIT_S_MAX)
 
     # Only the link returns the data together with the size.
-    assert found == [(4, b""), (4, b"data")]
+    assert found == (4, b"data")
 
 
 async def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ async def test_a_summary_cannot_hide_a_replica_of_a_leaving_node(tmp_path, monke
     devices = open_node_devices(settings.storage.directory, settings.storage)
     devices.by_number[0].pack_replicas(replicas)
     mirrors, clock = devices.by_number[0].mirrors, SystemClock()
-    list(MirrorCompactor(mirrors, clock, lambda _: iter(()), may_summarize=lambda: True).run_pass())
+    list(MirrorCompactor(mirrors, clock, lambda _: iter(())).run_pass())
     with next(tmp_path.rglob("summaries/*")).open("r+b") as summary:
         summary.seek(state_offset_bytes(4096))
         summary.write(DELETED)

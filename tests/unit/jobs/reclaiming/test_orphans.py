@@ -130,15 +130,6 @@ def test_a_write_that_is_older_than_an_expired_list_fails(
     assert isinstance(_commit(world, _write(world)), Committed)
 
 
-def test_orphans_are_kept_until_the_upgrade_is_finalized() -> None:
-    """Nodes of the previous release would accept a late commit."""
-    world = World()
-    _write(world)
-
-    assert world.run(remove_orphans(world.gateway)) == 0
-    assert world.blobs.finished
-
-
 def test_a_node_removes_only_its_own_bytes_of_an_orphan(world: World) -> None:
     """`delete` would reach all nodes."""
     removed: list[BlobId] = []

@@ -195,7 +195,6 @@ def test_the_bulk_connections_of_several_peers_share_a_fixed_number_of_threads(
 
     monkeypatch.setattr(PeerLink, "_outcome", observed)
     with closing(PeerMonitor(bulk_thread_count=2)) as watch:
-        watch.uses_links = True
         for name in "abc":
             http = HttpClient(
                 f"https://{HOST}:{node.port}", WAIT_S_MAX, node.tls[1], "", SystemClock()

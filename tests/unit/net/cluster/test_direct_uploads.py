@@ -17,7 +17,7 @@ from rucket.net.cluster.direct_uploads import (
     DirectUploads,
     Fragment,
 )
-from rucket.net.cluster.https_upload import SYNC_TIMEOUT_S
+from rucket.net.cluster.link_client import SYNC_TIMEOUT_S
 from rucket.runtime.system import SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_coded_blob_id

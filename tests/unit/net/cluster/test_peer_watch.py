@@ -47,7 +47,6 @@ class _Process:
         self.watch = stack.enter_context(closing(watch))
         self.clock = _Clock()
         self.dial_count = 0
-        watch.uses_links = True
         self.clients = [
             stack.enter_context(closing(self._client(f"peer-{number}", node)))
             for number in range(count)
@@ -101,13 +100,9 @@ def test_an_idle_gateway_sends_nothing(node: Node, stack: ExitStack) -> None:
     assert gateway.dial_count == 0
 
 
-@pytest.mark.parametrize("uses_links", [True, False])
-def test_the_threads_of_a_process_do_not_grow_with_its_peers(
-    node: Node, stack: ExitStack, *, uses_links: bool
-) -> None:
+def test_the_threads_of_a_process_do_not_grow_with_its_peers(node: Node, stack: ExitStack) -> None:
     before = set(threading.enumerate())
     process = _Process(node, PeerMonitor(), 20, stack)
-    process.watch.uses_links = uses_links
 
     process.idle(1)
     for client in process.clients:

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from rucket.devices.node_devices import open_device
 from rucket.disk.os_disk import OsDisk
-from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
@@ -40,15 +39,21 @@ def segment_of(
 
 
 class ReplicaNode:
-    """One process of a node. Instances with the same root share the devices, but no handles."""
+    """One process of a node. Instances with the same root share the devices, but no handles.
+
+    Args:
+        has_old_layout: Stores each replica as the first releases did, as a file on the device that
+            is encoded in the blob ID.
+    """
 
     def __init__(
         self,
         root: Path,
         capacities: Mapping[int, int] | None = None,
-        version: int = MIRRORS_VERSION,
         draining: Collection[int] = (),
         classes: Mapping[int, str] | None = None,
+        *,
+        has_old_layout: bool = False,
     ) -> None:
         self.root = root
         self.reported_classes = list(UNKNOWN_CLASSES)
@@ -78,9 +83,8 @@ class ReplicaNode:
             SystemRandom(),
             SystemClock(),
             has_relocated_blobs=bool(draining),
-            has_replicas=True,
+            has_replicas=not has_old_layout,
             stalled_s=lambda number: 3600.0 * (number in self.hung),
-            cluster_version=lambda: version,
             reported_classes=self.reported_classes,
         )
 
@@ -119,8 +123,6 @@ class ReplicaNode:
         def named(prefix: bytes) -> Iterator[bytes]:
             return (each for each in referenced if each.startswith(prefix))
 
-        compactor = MirrorCompactor(
-            self.devices[0].mirrors, SystemClock(), named, may_summarize=lambda: True
-        )
+        compactor = MirrorCompactor(self.devices[0].mirrors, SystemClock(), named)
         list(compactor.run_pass())
         return compactor

@@ -75,21 +75,22 @@ def test_a_dedicated_device_gets_only_replicas_from_a_device_of_its_class(start:
     assert chosen == {0: {0, 1}, 1: {0, 1}, 2: {2, 3}, 3: {2, 3}, 4: {0, 1}}
 
 
-def test_replicas_stay_where_older_releases_look_until_the_upgrade_is_finalized(
-    start: Start,
-) -> None:
-    old, copies = start({0: 1, 1: 1, 5: 1}, version=4), _of_every_kind(4)
+def test_replicas_on_the_device_in_their_id_are_found(start: Start) -> None:
+    old, copies = start({0: 1, 1: 1, 5: 1}, has_old_layout=True), _of_every_kind(4)
 
     old.blobs.store_replicas(copies)
 
     for blob_id, _ in copies:
         old.devices[1 if blob_id[1] == 1 else 0].files.open(blob_id).close()
+    assert start({0: 1, 1: 1, 5: 1}).contents() == copies
 
 
-@pytest.mark.parametrize("version", [4, 5])
-def test_replicas_are_found_and_deleted_after_devices_change(start: Start, version: int) -> None:
+@pytest.mark.parametrize("has_old_layout", [True, False])
+def test_replicas_are_found_and_deleted_after_devices_change(
+    start: Start, *, has_old_layout: bool
+) -> None:
     copies = _of_every_kind(4)
-    start({0: 1, 1: 1}, version=version).blobs.store_replicas(copies)
+    start({0: 1, 1: 1}, has_old_layout=has_old_layout).blobs.store_replicas(copies)
     node = start({0: 1, 1: 1, 2: 50, 3: 50})
 
     assert node.contents() == copies
@@ -100,7 +101,7 @@ def test_replicas_are_found_and_deleted_after_devices_change(start: Start, versi
 
 def test_a_second_fragment_does_not_go_to_another_device(start: Start) -> None:
     blob_id = new_coded_blob_id(0, 2, 1, SystemRandom())
-    start(version=4).blobs.store_replicas([(blob_id, b"fragment 1")])
+    start(has_old_layout=True).blobs.store_replicas([(blob_id, b"fragment 1")])
     node = start({0: 1, 1: 1 << 60})
 
     writer = node.blobs.create_replica(blob_id, None)

@@ -67,8 +67,8 @@ def test_replicas_of_a_segment_share_a_mirror_in_any_order(start: Start) -> None
     assert list(node.blobs.list_groups([group])) == [(group, [each for each, _ in copies])]
 
 
-def test_replicas_are_files_until_the_upgrade_is_finalized(start: Start) -> None:
-    old, copies = start(version=4), segment_of([5000] * 2)
+def test_small_replicas_that_were_stored_as_files_are_read(start: Start) -> None:
+    old, copies = start(has_old_layout=True), segment_of([5000] * 2)
 
     old.blobs.store_replicas(copies[:1])
     writer = old.blobs.create_replica(copies[1][0], 5000)

@@ -103,7 +103,6 @@ class PackedDevice:
             self.named_blobs,
             dead_ratio_min,
             self.observer,
-            may_summarize=lambda: True,
         )
 
     def named_blobs(self, segment_id: bytes) -> Iterator[bytes]:

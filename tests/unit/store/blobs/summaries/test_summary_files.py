@@ -29,7 +29,7 @@ class _Store:
     """A device with one segment or one mirror of small blobs."""
 
     def __init__(self, root: Path, kind: str) -> None:
-        self.root, self.may_summarize, self.device = root, True, None
+        self.root, self.device = root, None
         self.restart()
         self.device.packed.prepare()
         if kind == "segment":
@@ -52,20 +52,9 @@ class _Store:
         def referenced(part):
             return (each for each in self.ids if part in each[:8])
 
-        def may_summarize():
-            return self.may_summarize
-
-        mirrors = MirrorCompactor(
-            self.device.mirrors, clock, referenced, may_summarize=may_summarize
-        )
+        mirrors = MirrorCompactor(self.device.mirrors, clock, referenced)
         self._compactor = Compactor(
-            self.device.packed,
-            clock,
-            referenced,
-            dead_ratio_min,
-            self.observer,
-            mirrors,
-            may_summarize,
+            self.device.packed, clock, referenced, dead_ratio_min, self.observer, mirrors
         )
 
     def compact(self) -> None:
@@ -152,19 +141,6 @@ def test_moved_blobs_are_listed_without_reading_records(store, blocks_read):
 
     assert store.listed() == store.ids
     assert blocks_read[store.path.suffix] == 0
-    assert len(store.summaries()) == 1
-
-
-def test_nothing_is_stored_before_the_upgrade_is_finalized(store):
-    store.may_summarize = False
-    store.compact()
-    store.delete(store.ids[:1])
-    assert store.listed() == store.ids
-    assert not (store.root / "packed/summaries").exists()
-
-    store.may_summarize = True
-    store.compact()
-
     assert len(store.summaries()) == 1
 
 

@@ -63,8 +63,9 @@ from rucket.net.clients.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.direct_uploads import DirectUploads
 from rucket.net.cluster.member_identity import server_name
+from rucket.net.cluster.peer_queries import RESPONSE_TIMEOUT_S
 from rucket.net.cluster.peer_watch import PeerMonitor
-from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.observe.metrics.device_metrics import DirectReadMetrics, DirectWriteMetrics
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
@@ -147,9 +148,9 @@ class ClusterParts:
     def slow_peers(self) -> dict[str, bool]:
         """Returns whether each reachable peer is slow, if this process sends the heartbeats."""
         return {
-            peer.name: peer.is_slow
+            peer.name: peer.liveness.is_slow
             for peer in self.members.peers
-            if isinstance(peer, ReplicaClient) and peer.health is not Health.FAILED
+            if isinstance(peer, ReplicaClient) and peer.liveness.health is not Health.FAILED
         }
 
     def close(self) -> None:

@@ -50,7 +50,11 @@ class WatchedPeer(Protocol):
 
     name: str
     space_bytes: int
-    is_late: bool
+
+    @property
+    def is_late(self) -> bool:
+        """Whether a request had been waiting for some time at the last check."""
+        ...
 
     def check(self, reported: Health | None) -> Health:
         """Enforces timeouts, starts any probe that is due, and returns the peer's health.

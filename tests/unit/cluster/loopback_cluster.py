@@ -20,7 +20,8 @@ from rucket.model.errors import LogPositionLostError
 from rucket.model.records import ClusterNode, NodeState
 from rucket.model.watermark import Watermark
 from rucket.net.clients.http_client import HttpClient
-from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
+from rucket.net.cluster.peer_queries import RESPONSE_TIMEOUT_S
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
 from rucket.net.sockets.shared_ports import bind_shared

@@ -80,7 +80,7 @@ def test_after_nodes_have_gone_any_two_others_may_be_lost(
                 made.nodes[number].start()
             for clients in made.clients[:left_count]:
                 for client in clients:
-                    client._probe()
+                    client.liveness.probe()
 
 
 @pytest.mark.parametrize("node_count", range(6, 16))
@@ -125,10 +125,10 @@ def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count:
 
         assert not is_widened(599)
         made.nodes[4].stop()
-        made.clients[0][3]._probe()
+        made.clients[0][3].liveness.probe()
         assert not is_widened(600)
         made.nodes[4].start()
-        made.clients[0][3]._probe()
+        made.clients[0][3].liveness.probe()
         assert not is_widened(599)
         members.is_rebalancing_enabled = False
         assert not is_widened(1)
@@ -164,5 +164,5 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         own.delete(other)
         assert fit.is_as_safe(coded, other)
         made.nodes[4].stop()
-        made.clients[0][3]._probe()
+        made.clients[0][3].liveness.probe()
         assert not fit.is_as_safe(coded, other)

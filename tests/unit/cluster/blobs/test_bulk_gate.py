@@ -18,7 +18,7 @@ from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments import hedge_delay
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.isa_l import CauchyCode
-from rucket.net.cluster import link_client, replica_client
+from rucket.net.cluster import link_client, peer_liveness
 from rucket.net.cluster.bulk_records import RecordReader
 from rucket.store.blobs.file_blobs import FileBlobWriter
 from rucket.wire.internode import link_server
@@ -39,10 +39,10 @@ def node(tmp_path, monkeypatch):
         (link_client, "LAG_S"),
         (link_client, "READ_STALL_S_MAX"),
         (link_server, "READ_S_MAX"),
-        (replica_client, "WAIT_S_MAX"),
+        (peer_liveness, "WAIT_S_MAX"),
     ):
         monkeypatch.setattr(module, name, WAIT_S_MAX)
-    monkeypatch.setattr(replica_client, "is_dead", lambda *_: False)
+    monkeypatch.setattr(peer_liveness, "is_dead", lambda *_: False)
     redundancy = Redundancy(level=DurabilityLevel.DURABLE, fragments_from_bytes=1)
     with running_cluster(tmp_path, 6, redundancy) as cluster:
         yield Keeping(cluster, tmp_path)

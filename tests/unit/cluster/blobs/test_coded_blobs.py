@@ -99,7 +99,7 @@ def test_while_too_few_nodes_are_there_blobs_are_copied(five: Cluster) -> None:
     """Three of five."""
     for node, client in zip(five.nodes[3:], five.clients[0][2:], strict=True):
         node.stop()
-        client._probe()
+        client.liveness.probe()
     data = _data(2 * MIB)
 
     blob_id = write(five.blobs[0], data)
@@ -146,12 +146,12 @@ def test_levels_say_how_many_are_waited_for(tmp_path: Path) -> None:
         assert None not in _numbers(made, blob_id)
 
         made.nodes[4].stop()
-        made.clients[0][3]._probe()
+        made.clients[0][3].liveness.probe()
         assert coding_of(write(made.blobs[0], _data(MIB))) is None
 
         for node, client in zip(made.nodes[1:4], made.clients[0], strict=False):
             node.stop()
-            client._probe()
+            client.liveness.probe()
         with pytest.raises(WriteQuorumError, match="Fewer than"):
             made.blobs[0].store_all("STANDARD", [b"x"])
         assert made.blobs[0].store_all("ONEZONE_IA", [b"x"])

@@ -13,7 +13,7 @@ from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import StorageFullError, WriteQuorumError
 from rucket.model.messages.node_space import AMPLE_BYTES, advertised_bytes
-from rucket.net.cluster import replica_client
+from rucket.net.cluster import peer_liveness
 from rucket.ports.cluster import NodeReport
 from rucket.runtime.system import SystemClock
 from rucket.store.blobs import device_space
@@ -33,7 +33,7 @@ def full(monkeypatch):
         OsDisk, "free_bytes", lambda _, path: 0 if names & set(path.split("/")) else 1 << 40
     )
     monkeypatch.setattr(device_space, "FREE_BYTES_AGE_S_MAX", 0.0)
-    monkeypatch.setattr(replica_client, "HEARTBEAT_S", 0.0)
+    monkeypatch.setattr(peer_liveness, "HEARTBEAT_S", 0.0)
     return names
 
 

@@ -144,7 +144,7 @@ def test_a_second_failure_makes_a_running_repair_urgent(node):
     assert not node.repairer.is_urgent
 
     node.cluster.nodes[0].stop()
-    node.cluster.clients[-1][0]._probe()
+    node.cluster.clients[-1][0].liveness.probe()
     node.repairer.step()
 
     assert node.repairer.is_urgent

@@ -90,7 +90,7 @@ def test_it_waits_for_who_is_away_and_goes_on_after_a_restart(keeping: Keeping) 
 
     for node in keeping.cluster.nodes[:2]:
         node.start()
-        keeping.cluster.clients[-1][keeping.cluster.nodes.index(node)]._probe()
+        keeping.cluster.clients[-1][keeping.cluster.nodes.index(node)].liveness.probe()
     keeping.repairer = keeping.start()
     keeping.run()
 
@@ -172,7 +172,7 @@ def test_what_most_nodes_are_missing_of_is_fetched_first(
         for name in away:
             nodes[name].stop()
         for client in made.clients[-1]:
-            client._probe()
+            client.liveness.probe()
         out = [ClusterNode(name, name, is_out=name in away) for name in nodes]
         assert not keeping.members.update(out)
         keeping.run()

@@ -108,7 +108,7 @@ def test_with_a_lost_disk_new_blobs_still_survive_a_node(store):
 
 def test_with_a_node_down_new_blobs_are_replicated(store):
     store.nodes[2].stop()
-    store.cluster.clients[0][1].mark_down(OSError("stopped"))
+    store.cluster.clients[0][1].liveness.mark_down(OSError("stopped"))
 
     blob_id = store.put()
 

@@ -68,7 +68,7 @@ async def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> 
     gateway = build_gateway(settings, stamps)
     clients = gateway.cluster.members.peers
     await wait_until_async(
-        lambda: all(client._reported for client in clients), timeout_s=WAIT_S_MAX
+        lambda: all(client.liveness._reported for client in clients), timeout_s=WAIT_S_MAX
     )
     assert not any(client.is_unreachable for client in clients), "nobody has contacted the peers"
 

@@ -113,7 +113,7 @@ def _client(node: Node, port: int, trusted_network: bytes = b"") -> closing[Repl
 def _patient_reads(monkeypatch: pytest.MonkeyPatch) -> None:
     """Prevents a busy machine from failing a read."""
     monkeypatch.setattr("rucket.net.cluster.link_client.READ_STALL_S_MAX", WAIT_S_MAX)
-    monkeypatch.setattr("rucket.net.cluster.replica_client.WAIT_S_MAX", WAIT_S_MAX)
+    monkeypatch.setattr("rucket.net.cluster.peer_liveness.WAIT_S_MAX", WAIT_S_MAX)
     monkeypatch.setattr(link_server, "READ_S_MAX", WAIT_S_MAX)
 
 

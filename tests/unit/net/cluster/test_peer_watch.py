@@ -128,21 +128,21 @@ def test_a_gateway_follows_the_report_of_the_process_that_sends_heartbeats(
     node.stop()
     watcher.idle(1)
     watcher.check_until(lambda: report == {"peer-0": Health.FAILED})
-    gateway.check_until(lambda: client._is_unreachable and client._probing.done())
+    gateway.check_until(lambda: client.liveness.is_down and client.liveness._probing.done())
     dial_count = gateway.dial_count
     gateway.idle(10)
-    assert client._probing.done()
+    assert client.liveness._probing.done()
     assert gateway.dial_count == dial_count, "only the watcher probes a node that is down"
 
     node.start()
     watcher.check_until(lambda: report == {"peer-0": Health.HEALTHY})
-    gateway.check_until(lambda: client.health is Health.HEALTHY)
+    gateway.check_until(lambda: client.liveness.health is Health.HEALTHY)
 
 
 def test_an_outdated_report_does_not_keep_a_running_peer_down(node: Node, stack: ExitStack) -> None:
     gateway = _Process(node, PeerMonitor(read_report=lambda: {"peer-0": Health.FAILED}), 1, stack)
     (client,) = gateway.clients
-    client.mark_down(OSError("connection reset"))
+    client.liveness.mark_down(OSError("connection reset"))
 
     gateway.check_until(lambda: not client.is_unreachable)
 
@@ -178,7 +178,7 @@ def test_the_waits_of_consecutive_probes_add_up_in_a_starved_process(
     http = Frozen(f"https://{HOST}:{node.port}", WAIT_S_MAX, node.tls[1], "", clock)
     client = ReplicaClient("peer", http, clock, watch, patience=lambda: PATIENCE_MAX)
     stack.callback(client.close)
-    client.mark_down(TimeoutError())
+    client.liveness.mark_down(TimeoutError())
 
     verdicts = []
     for _ in range(2):
@@ -187,7 +187,7 @@ def test_the_waits_of_consecutive_probes_add_up_in_a_starved_process(
         clock.now_s += 0.6 * PATIENCE_MAX * SILENT_S
         verdicts.append(watch.check()["peer"])
         timeouts.put(TimeoutError())
-        client._probing.result(WAIT_S_MAX)
+        client.liveness._probing.result(WAIT_S_MAX)
 
     assert verdicts == [Health.HEALTHY, Health.FAILED]
 
@@ -208,7 +208,7 @@ def test_a_silent_peer_is_alive_while_it_waits_for_cpu_time(
     client = ReplicaClient("peer", http, clock, watch, is_waiting_for_cpu=lambda: is_starved)
     stack.callback(client.close)
     stack.callback(released.set)
-    client.mark_down(TimeoutError())
+    client.liveness.mark_down(TimeoutError())
     watch.check()
 
     clock.now_s += alive_s - 0.5
@@ -227,6 +227,6 @@ def test_the_log_names_no_address_for_a_node_that_has_lost_its_address(
     http = Refusing(f"https://{blob_address(NOWHERE)}", WAIT_S_MAX, node.tls[1], "", _Clock())
     client = stack.enter_context(closing(ReplicaClient("peer", http, _Clock())))
 
-    client.mark_down(ConnectionRefusedError())
+    client.liveness.mark_down(ConnectionRefusedError())
 
     assert "node peer is not responding: its address is unknown" in caplog.text

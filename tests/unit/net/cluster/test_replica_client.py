@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.net.cluster.replica_client import ReplicaClient
+from rucket.net.cluster.peer_liveness import PeerLiveness
 from tests.unit.cluster.loopback_cluster import Node, ServiceLoop
 
 if TYPE_CHECKING:
@@ -21,13 +21,13 @@ def test_a_connection_is_given_back_once_nobody_waits_on_it(
 ) -> None:
     """Else the end of a request would hide from the watch who waits there next."""
     were_watched: list[bool] = []
-    keep = ReplicaClient.release
+    keep = PeerLiveness.release
 
-    def noted_keep(self: ReplicaClient, connection: Connection, **options: Any) -> None:
+    def noted_keep(self: PeerLiveness, connection: Connection, **options: Any) -> None:
         were_watched.append(connection in self._busy)
         keep(self, connection, **options)
 
-    monkeypatch.setattr(ReplicaClient, "release", noted_keep)
+    monkeypatch.setattr(PeerLiveness, "release", noted_keep)
     loop = ServiceLoop()
     node = Node(tmp_path, "one", loop)
     node.start()

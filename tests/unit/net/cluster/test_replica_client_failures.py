@@ -28,12 +28,12 @@ def test_a_connection_that_has_just_failed_doesnt_end_the_watch(tmp_path: Path) 
     """Of a member that ends, all connections fail at about the same time."""
     with running_cluster(tmp_path) as made:
         client = made.clients[0][0]
-        connection = client.connect(1.0)
-        client.track_request(connection)
+        connection = client.liveness.connect(1.0)
+        client.liveness.track_request(connection)
         connection.close()
 
-        client.mark_down(OSError("gone"))
-        client.untrack_request(connection)
+        client.liveness.mark_down(OSError("gone"))
+        client.liveness.untrack_request(connection)
 
         clock = SystemClock()
         deadline_s = clock.monotonic_s() + WAIT_S_MAX
@@ -50,7 +50,7 @@ def test_where_another_member_is_there_the_log_says_so(
         there = made.nodes[0]
         mistaken = client_of("b", there.port, there.tls[1], "b.members.rucket")
         with closing(mistaken), pytest.raises(DeviceUnavailableError):
-            mistaken.connect(1.0)
+            mistaken.liveness.connect(1.0)
 
     said = f"node b at {HOST}, port {there.port} is not responding: another node has this address"
     assert said in caplog.text
@@ -64,7 +64,7 @@ def test_no_node_is_looked_for_where_clouds_tell_secrets(
     with socket.create_server((HOST, 0)) as there:
         mistaken = client_of("b", there.getsockname()[1], contexts(tmp_path)[1])
         with closing(mistaken), pytest.raises(DeviceUnavailableError):
-            mistaken.connect(1.0)
+            mistaken.liveness.connect(1.0)
 
     assert "metadata service" in caplog.text
 
@@ -73,7 +73,7 @@ def test_a_late_handshake_does_not_mark_a_running_peer_as_down(tmp_path: Path) -
     with running_cluster(tmp_path) as made:
         client = made.clients[0][0]
 
-        client.mark_down(TimeoutError("The handshake operation timed out"))
+        client.liveness.mark_down(TimeoutError("The handshake operation timed out"))
 
         assert not client.is_unreachable
 

@@ -22,7 +22,6 @@ from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.compression import MINIO_ENCRYPTION_VARIABLES, minio_compression
 from rucket.config.declare import BucketDeclaration
-from rucket.config.earlier_drives import holds_earlier_store, other_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
 from rucket.config.section import INITIAL_SECRET, SHARED_SECRET_LENGTH_MIN
 from rucket.config.sources import load_settings
@@ -36,6 +35,7 @@ from rucket.model.rotating_key import rotating_key
 from rucket.net.cluster.member_identity import derive_secret
 from rucket.store.blobs.device_preparation import read_registry
 from rucket.store.blobs.device_records import OWNER_NAME
+from rucket.upgrade.earlier_drives import holds_earlier_store, other_store
 from rucket.validation.units import parse_quantity
 from rucket.validation.weak_secrets import PUBLISHED_SECRETS
 

@@ -8,11 +8,10 @@ from contextlib import ExitStack, closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.config.cluster import add_node_command
 from rucket.daemon.membership.cluster_nodes import follow_nodes
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.daemon.metadata_recovery import SET_ASIDE_MAX
 from rucket.daemon.telemetry.node_metrics import measure_database, measure_quorum, measure_upgrade
-from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import backlog_overrides
 from rucket.daemon.wiring.database import connect, connect_node, owner_of
 from rucket.daemon.wiring.replicated_log import (
@@ -22,7 +21,7 @@ from rucket.daemon.wiring.replicated_log import (
     shared_sealing_key,
 )
 from rucket.database.binding import join_database, read_binding, write_binding
-from rucket.database.migration import migrate_tables, start_row_count
+from rucket.database.first_row_count import start_row_count
 from rucket.database.node_ports import NodePorts
 from rucket.database.store import DatabaseStore
 from rucket.database.trimming import LogTrimmer
@@ -33,19 +32,23 @@ from rucket.datadir.damaged_metadata import (
     list_set_aside,
     record_damage,
 )
-from rucket.datadir.format_upgrade import FormatUpgrader
 from rucket.devices.node_devices import open_node_devices
-from rucket.model.feature_versions import DATABASE_VERSION
 from rucket.net.commits.commit_server import CommitServer
 from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.observe.metrics.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
+from rucket.state.cluster_version import PREVIOUS_CLUSTER_VERSION
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.index_flushing import run_index_flusher, try_flush
 from rucket.store.reserve import Reserve, watch_reserve
+from rucket.upgrade.completion import is_upgraded
+from rucket.upgrade.database_tables import migrate_tables
+from rucket.upgrade.directory_format import FormatUpgrader
+from rucket.upgrade.user_conversion import finish_user_conversion
+from rucket.upgrade.version_raising import KnownVersions, raise_version_in_cluster, report_wait
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -78,12 +81,12 @@ def _prepare_directory(settings: Settings, database: Database) -> Mark:
     storage, random = settings.storage, SystemRandom()
     directory = storage.directory
     directory.prepare(SystemClock(), random, finalizes_upgrades=storage.finalizes_upgrades)
-    directory.upgrade_format(DATABASE_VERSION)  # Earlier releases would ignore the binding.
     has_key = settings.auth.sealing_key is not None
     directory.ensure_sealing_key(random, None if has_key else shared_sealing_key(settings.cluster))
     directory.disk.make_directory(directory.log)  # Gateways test the disk there.
     bound = read_binding(directory.disk, directory.database_binding)
     if bound is None:
+        directory.upgrade_format(PREVIOUS_CLUSTER_VERSION)  # Old releases would ignore the binding.
         blob_ids = open_node_devices(directory, has_peers=True).blobs.list_ids(None, 1)
         bound = join_database(database, owner_of(settings), random, has_blobs=bool(blob_ids))
         write_binding(directory.disk, directory.database_binding, bound)
@@ -132,6 +135,11 @@ async def _serve(
     retention = wal.checkpoint_log_bytes, wal.stream_backlog_bytes_max, backlog_overrides(settings)
     server = CommitServer(store, UnixSockets(), member.view)
     listener = await server.listen(directory.node_socket)
+    join_command = add_node_command(cluster.node_id, str(cluster.members[cluster.node_id]))
+
+    def may_count_rows() -> bool:
+        return store.is_leader and index.read(is_upgraded)
+
     loops = [
         asyncio.ensure_future(loop)
         for loop in (
@@ -143,10 +151,11 @@ async def _serve(
             measure_quorum(tasks, store.view),
             measure_database(tasks, store.view),
             migrate_tables(database, index, tasks),
-            start_row_count(connect(settings), index, tasks, lambda: store.is_leader),
+            start_row_count(connect(settings), tasks, may_count_rows),
             measure_upgrade(tasks, index),
             finish_user_conversion(tasks, store, index, random, lambda: store.is_leader),
             raise_version_in_cluster(tasks, store, index, random, versions),
+            report_wait(tasks, index, store, join_command),
         )
     ]
     running: asyncio.Future[Any] = asyncio.gather(*loops)

@@ -42,7 +42,10 @@ from rucket.service.gc_watermark import publish_watermark, publish_watermark_per
 from rucket.service.geo.requests.coordination import start_gate
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.notifications.live_events import LiveEvents
+from rucket.service.upgrade_gate import UpgradeGate
+from rucket.state.rows import applied_position
 from rucket.store.blobs.deferred_sync import run_sync_timer
+from rucket.upgrade.completion import await_upgrade, is_upgraded
 from rucket.wire.app import make_app
 from rucket.wire.health import HEALTH_PREFIX
 from rucket.wire.s3.request_audit import RequestAudit
@@ -79,7 +82,6 @@ async def main(
         return
     parts = build_gateway(settings, row_versions, SIBLINGS.machine)
     parts.commits.start()
-    start_gate(parts.context)
     recorder = RequestRecorder(
         parts.context.clock,
         log_requests=settings.logging.log_requests,
@@ -126,37 +128,55 @@ async def main(
         parts.context.clock,
         parts.context.upload_memory,
     )
-    if build_console is None and tracing is None:
-        server.immediate_responder = build_immediate_reads(parts, s3_application)
     watermark_file = build_watermark_file(settings)
     # Publish the watermark before the first request, to protect the blobs that the request reads.
     await publish_watermark(parts.context, watermark_file)
     available_bytes = parts.devices.blobs.available_bytes
     publishing = publish_watermark_periodically(parts.context, watermark_file, available_bytes)
     background.append(spawn(publishing, "read-floor"))
-    blob_server = None
     if parts.cluster is not None:
         from rucket.daemon.membership.cluster_nodes import follow_nodes
 
         cluster = parts.cluster
         node_watcher = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
         background.append(spawn(node_watcher, "cluster-nodes"))
-    if parts.cluster is not None and build_console is None:
-        from rucket.daemon.wiring.replicas import serve_replicas
+    blob_server = region_server = None
 
-        blob_server = await serve_replicas(
-            settings,
-            parts.devices.blobs,
-            build_watermark_reader(settings),
-            parts.cluster.identity.server,
-            tracing,
-            parts.context,
-        )
-    region_server = None
-    if settings.geo.is_enabled and build_console is None:
-        from rucket.daemon.wiring.regions import serve_regions
+    async def serve_nodes() -> None:
+        nonlocal blob_server
+        if blob_server is None and parts.cluster is not None and build_console is None:
+            from rucket.daemon.wiring.replicas import serve_replicas
 
-        region_server = await serve_regions(settings, parts.context, application, tracing)
+            blob_server = await serve_replicas(
+                settings,
+                parts.devices.blobs,
+                build_watermark_reader(settings),
+                parts.cluster.identity.server,
+                tracing,
+                parts.context,
+            )
+
+    async def open_when_upgraded() -> None:
+        nonlocal region_server
+        await await_upgrade(parts.tasks, parts.index)
+        start_gate(parts.context)
+        await serve_nodes()
+        if settings.geo.is_enabled and build_console is None:
+            from rucket.daemon.wiring.regions import serve_regions
+
+            region_server = await serve_regions(settings, parts.context, application, tracing)
+        if build_console is None and tracing is None:
+            server.immediate_responder = build_immediate_reads(parts, s3_application)
+        upgrade_gate.is_closed = False
+
+    upgrade_gate, opening = parts.context.singleton(UpgradeGate), None
+    if parts.index.read(is_upgraded):
+        await open_when_upgraded()
+    else:  # The gateway still listens, so that it can respond to health checks.
+        upgrade_gate.is_closed = True
+        if not parts.index.read(applied_position)[0]:
+            await serve_nodes()  # The first writes of a new cluster must find all of its nodes.
+        opening = spawn(open_when_upgraded(), "upgrade")
     await DECLARATIONS.delay_listening(settings, parts.context, stop)
     address = settings.server.bind_address if build_console is None else settings.console_address
     options = (
@@ -176,6 +196,8 @@ async def main(
         background.append(spawn(renewal, "certificate"))
     notify_ready()
     await stop.wait()
+    if opening is not None:
+        opening.cancel()
     parts.context.singleton(LiveEvents).close()
     drained_by_s = parts.context.clock.monotonic_s() + settings.server.gateway_drain_timeout_s
     SIBLINGS.stop_listening()

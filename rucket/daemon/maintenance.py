@@ -41,11 +41,14 @@ from rucket.ports.tasks import wait_while_dormant
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
+from rucket.upgrade.completion import await_upgrade
+from rucket.upgrade.steps import run_steps
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.daemon.wiring.build import GatewayParts
+    from rucket.ports.tasks import Task
     from rucket.service.context import ServiceContext
     from rucket.store.index.row_versions import RowVersions
 
@@ -102,21 +105,25 @@ async def main(
         resources.create_tasks(max(1, len(regions)), is_awaited=False),
         partial(runner.start_now, JobName.LIFECYCLE, JobName.HISTORY),
     )
-    tasks = [
-        *work.start(parts.tasks, runner),
-        spawn(
-            DECLARATIONS.apply(settings, gateway, partial(connect_regions, settings)),
-            "declarations",
-        ),
+
+    async def start_jobs() -> None:
+        await await_upgrade(parts.tasks, parts.index)
+        await run_steps(gateway, resources.directory)
+        declaring = DECLARATIONS.apply(settings, gateway, partial(connect_regions, settings))
+        tasks.extend(work.start(parts.tasks, runner))
+        tasks.append(spawn(declaring, "declarations"))
+        tasks.append(spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"))
+        tasks.append(spawn(_publish_jobs(settings, parts, runner), "job-status"))
+        if regions:
+            tasks.append(spawn(build_backlog_metrics(ports).run(), "region-backlogs"))
+
+    tasks: list[Task[None]] = [
+        spawn(start_jobs(), "upgrade"),
         spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
-        spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"),
-        spawn(_publish_jobs(settings, parts, runner), "job-status"),
         spawn(build_monitor(settings, gateway, resources, work.index_freshness).run(), "monitor"),
         *start_device_monitor(settings, gateway, parts.devices, resources.host),
         *start_health_probes(settings, gateway, resources, cluster),
     ]
-    if regions:
-        tasks.append(spawn(build_backlog_metrics(ports).run(), "region-backlogs"))
     if traces is not None:
         tasks.append(parts.tasks.spawn(traces.run(), "traces"))
     if isinstance(settings.cluster, DiscoveredCluster):

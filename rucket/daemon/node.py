@@ -13,16 +13,11 @@ import os
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
+from rucket.config.cluster import add_node_command
 from rucket.daemon.data_directory_watch import require_working, watch_data_directory
-from rucket.daemon.membership.version_upgrade import (
-    KnownVersions,
-    raise_standalone_version,
-    raise_version_in_cluster,
-)
 from rucket.daemon.metadata_recovery import await_metadata_source
 from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.node_metrics import measure_quorum, measure_upgrade
-from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import NodeParts, build_node
 from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
@@ -34,10 +29,18 @@ from rucket.model.errors import OperatingError
 from rucket.observe.metrics.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemRandom
+from rucket.state.cluster_version import PREVIOUS_CLUSTER_VERSION, cluster_version
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.index_flushing import run_index_flusher, try_flush
 from rucket.store.reserve import watch_reserve
 from rucket.store.sync_strategy import SyncMode
+from rucket.upgrade.user_conversion import finish_user_conversion
+from rucket.upgrade.version_raising import (
+    KnownVersions,
+    raise_standalone_version,
+    raise_version_in_cluster,
+    report_wait,
+)
 
 if TYPE_CHECKING:
     from rucket.cluster.log.replicated_log import ReplicatedLog
@@ -130,8 +133,8 @@ async def _serve(
 async def _raise_version(node: NodeParts, run_task: asyncio.Future[None]) -> None:
     """Raises the cluster version before the node starts serving.
 
-    This release's rules then apply from the first request. If the disk is full, the node tries
-    again the next time it starts.
+    This release's rules then apply from the first request. If the disk is full, a store of the
+    previous release is served as it is, and the node tries again the next time it starts.
     """
     version = node.directory.read_identity().announced_version
     raise_task = asyncio.ensure_future(
@@ -144,6 +147,11 @@ async def _raise_version(node: NodeParts, run_task: asyncio.Future[None]) -> Non
     try:
         await raise_task
     except OperatingError as error:
+        if node.index.read(cluster_version) < PREVIOUS_CLUSTER_VERSION:
+            raise OperatingError(
+                f"cannot upgrade the metadata in {node.directory.root}: {error}. Fix the cause, "
+                "and start the server again"
+            ) from error
         _logger.warning(
             "cannot raise the cluster version (will retry at the next start): %s", error
         )
@@ -215,6 +223,8 @@ async def _run(node: NodeParts, settings: Settings) -> None:
         jobs.append(
             raise_version_in_cluster(node.tasks, node.store, index, SystemRandom(), known_versions)
         )
+        join_command = add_node_command(name, str(settings.cluster.members[name]))
+        jobs.append(report_wait(node.tasks, index, member.log, join_command))
     await asyncio.gather(*jobs)
 
 

@@ -37,7 +37,6 @@ from rucket.devices.node_devices import check_node_devices
 from rucket.disk.file_system_probe import check_file_system
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
-from rucket.model.feature_versions import GUARANTEES_VERSION
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -109,21 +108,13 @@ def _check_disks_are_mounted(storage: StorageSettings) -> None:
 
 
 def _check_active_secrets(settings: Settings) -> None:
-    cluster, storage = settings.cluster, settings.storage
+    cluster = settings.cluster
     if cluster.active_secrets == (INITIAL_SECRET,):
         return
     if not cluster.is_enabled and not settings.is_one_machine:
         raise ConfigurationError(
             "cluster.active_secrets is set, but a single server has no cluster secret. Remove the "
             "setting"
-        )
-    may_roll_back = len(cluster.secrets) > 1 and not storage.finalizes_upgrades
-    identity = storage.directory.check() if may_roll_back else None
-    if identity is not None and identity.announced_version < GUARANTEES_VERSION:
-        raise ConfigurationError(
-            "the cluster secret cannot be changed during an upgrade, because the previous release "
-            "could no longer decrypt the stored keys. Remove cluster.active_secrets, and run "
-            "`rucket cluster finish-upgrade` first"
         )
 
 

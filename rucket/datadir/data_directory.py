@@ -56,7 +56,7 @@ from rucket.model.errors import (
 )
 from rucket.model.formats import unknown_format
 from rucket.model.rotating_key import accepted_keys, rotating_key
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, PREVIOUS_CLUSTER_VERSION
 from rucket.store.blobs.device_preparation import DevicePaths
 from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import (
@@ -108,11 +108,11 @@ class NodeIdentity:
     def announced_version(self) -> int:
         """The newest cluster version that this node allows.
 
-        While a rollback to the previous release is possible, this version is limited to the format
-        version of the data directory.
+        While a rollback is possible, this is the version of the previous release. An older
+        directory allows that version too, because this release cannot serve an older store.
         """
         allows_rollback = max(self.format_version, self.made_for) < NEWEST_CLUSTER_VERSION
-        return self.format_version if allows_rollback else NEWEST_CLUSTER_VERSION
+        return PREVIOUS_CLUSTER_VERSION if allows_rollback else NEWEST_CLUSTER_VERSION
 
 
 def _encode(identity: NodeIdentity) -> bytes:
@@ -234,14 +234,14 @@ class DataDirectory:
             format_version, made_for = (
                 (NEWEST_CLUSTER_VERSION, 0)
                 if finalizes_upgrades
-                else (OLDEST_CLUSTER_VERSION, NEWEST_CLUSTER_VERSION)
+                else (PREVIOUS_CLUSTER_VERSION, NEWEST_CLUSTER_VERSION)
             )
             node_id = node_id or random.token_bytes(8).hex()
             identity = NodeIdentity(format_version, node_id, clock.wall_ms(), made_for)
             create_small_file(self._disk, self._identity, _encode(identity))
-        return self.upgrade_format(
-            NEWEST_CLUSTER_VERSION if finalizes_upgrades else OLDEST_CLUSTER_VERSION
-        )
+        if finalizes_upgrades:
+            return self.upgrade_format(NEWEST_CLUSTER_VERSION)
+        return self.read_identity()
 
     def upgrade_format(self, format_version: int) -> NodeIdentity:
         """Durably upgrades the directory to at least `format_version` and returns its identity.

@@ -17,6 +17,7 @@ from rucket.service.geo.serving.gate import gate_of
 from rucket.service.minority_reads import await_readable
 from rucket.service.settings_guard import guard_of
 from rucket.service.shared_work import SharedWork
+from rucket.service.upgrade_gate import UpgradeGate
 from rucket.state.keys.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:
@@ -140,8 +141,10 @@ class HealthChecks:
             return False
 
     def _is_configured(self) -> bool:
-        """Returns whether the node has applied its declarations and has the needed keys."""
+        """Returns whether the node is upgraded, has applied its declarations and has its keys."""
         context = self._context
+        if context.singleton(UpgradeGate).is_closed:
+            return False
         try:
             lacking = context.index.read(
                 lambda snapshot: keys_only_on_peers(snapshot, context.encryption.key_ids)

@@ -4,7 +4,8 @@ During a rolling upgrade, all nodes must derive the same rows from the same log.
 rules and row types therefore take effect only with the command that raises the cluster version. The
 leader proposes that command once every node has reported support for the new version. A standalone
 server proposes it at startup. If `storage.finish_upgrades` is set to manual, both wait for an
-operator.
+operator. A new store, and a store that is older than the previous release, never wait
+(`rucket.upgrade.version_raising`).
 """
 
 from __future__ import annotations
@@ -22,10 +23,13 @@ if TYPE_CHECKING:
     from rucket.state.outcomes import Outcome
 
 OLDEST_CLUSTER_VERSION: Final = 2
-"""The initial cluster version, which applies until a command raises it."""
+"""The version at the start of every log, which applies until a command raises it."""
+
+PREVIOUS_CLUSTER_VERSION: Final = 9
+"""The cluster version of the previous release. No request or job ever sees an older version."""
 
 NEWEST_CLUSTER_VERSION: Final = 10
-"""The newest cluster version that this release supports. Earlier versions are supported too.
+"""The newest cluster version that this release supports.
 
 Increment this in every release that changes the rules, or that stores a table, command or field
 that the previous release would not understand or would drop. This number is also the

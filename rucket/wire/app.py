@@ -58,6 +58,7 @@ from rucket.service.overload.administrators import is_administrator
 from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
 from rucket.service.settings_guard import guard_of
+from rucket.service.upgrade_gate import UpgradeGate
 from rucket.service.upload_memory import MemoryCharge
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
@@ -215,6 +216,7 @@ class S3Application:
         )
         self._health = HealthChecks(context)
         self._gate = gate_of(context)
+        self._upgrade_gate = context.singleton(UpgradeGate)
         self._provisional_reads = provisional_reads(context)
 
     def immediate_reads(
@@ -372,6 +374,11 @@ class S3Application:
             exchange.ticket = self._queue.try_enter(exchange.started_s)
         if exchange.ticket is None:
             await self._admit_under_contention(exchange)
+        if self._upgrade_gate.is_closed:
+            is_monitoring = host_bucket is None and exchange.raw_path in _ADMIN_PATHS_WITHOUT_QUORUM
+            await self._upgrade_gate.wait(
+                is_diagnostic=is_monitoring or _is_sts_without_quorum(exchange)
+            )
         if self._gate.is_asking:
             await self._gate.await_peers()
         if not exchange.is_for_website:

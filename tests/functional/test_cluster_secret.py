@@ -1,15 +1,11 @@
 """The documented change of the cluster secret, on real servers."""
 
-import json
 from contextlib import ExitStack
 from functools import partial
 
 import pytest
 from botocore.exceptions import ClientError
 
-from rucket.datadir.data_directory import DataDirectory
-from rucket.disk.os_disk import OsDisk
-from rucket.model.encoding.crc32c import crc32c
 from rucket.net.cluster.member_identity import MemberIdentity
 from rucket.net.cluster.named_members import ask_name
 from rucket.runtime.system import SystemClock
@@ -139,20 +135,3 @@ def test_a_single_server_refuses_the_setting(tmp_path):
     result = run_rucket("serve", "--check", "-c", str(server.config_path))
 
     assert "a single server has no cluster secret" in result.stderr
-
-
-def test_the_secret_is_not_changed_while_a_rollback_is_possible(tmp_path):
-    server = Cluster(tmp_path).servers["one"]
-    server.config["storage"]["finish_upgrades"] = "manual"
-    server.data_dir.mkdir(parents=True, mode=0o700)
-    directory = DataDirectory(str(server.data_dir), OsDisk())
-    fields = {"format_version": 8, "node_id": "0" * 16, "created_ms": 1}
-    check = crc32c(json.dumps(fields, sort_keys=True).encode())
-    (server.data_dir / "rucket.json").write_text(json.dumps({**fields, "check": check}))
-    assert directory.read_identity().announced_version == 8
-    _configure(server, NEW, "initial")
-    server.write_config()
-
-    result = run_rucket("serve", "--check", "-c", str(server.config_path))
-
-    assert "cannot be changed during an upgrade" in result.stderr

@@ -21,7 +21,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket.daemon.index_repair import IndexRepair
-from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.job_ports import JobObservers, JobPorts
 from rucket.daemon.wiring.jobs import NodeJobs, build_jobs
 from rucket.datadir.host import Host
@@ -43,6 +42,7 @@ from rucket.service.context import ConfiguredUser, GatewayContext, ServiceSettin
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.notifications.origins import AttributedCommits
+from rucket.service.upgrade_gate import UpgradeGate
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.deferred_sync import run_sync_timer
@@ -55,6 +55,9 @@ from rucket.store.sync_strategy import ALWAYS
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile
+from rucket.upgrade.completion import await_upgrade, is_upgraded
+from rucket.upgrade.steps import run_steps
+from rucket.upgrade.version_raising import raise_standalone_version
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.configuration import merged, scaled_settings
 from tests.simulation.event_witness import EventWitness, WitnessedLog
@@ -491,7 +494,18 @@ class World:
         await publish_watermark(gateway, lease)
         publishing = publish_watermark_periodically(gateway, lease, devices.blobs.available_bytes)
         gateway.tasks.spawn_essential(publishing, "read-floor")
-        self._start_gate(gateway)
+        upgrade_gate = gateway.singleton(UpgradeGate)
+
+        async def open_when_upgraded() -> None:
+            await await_upgrade(gateway.tasks, gateway.index)
+            self._start_gate(gateway)
+            upgrade_gate.is_closed = False
+
+        if gateway.index.read(is_upgraded):
+            self._start_gate(gateway)
+        else:
+            upgrade_gate.is_closed = True
+            gateway.tasks.spawn_essential(open_when_upgraded(), "upgrade")
         running = RunningGateway(process, self.settings.make_app(gateway, self._observer))
         self._running_gateways[process.name] = running
 
@@ -514,8 +528,10 @@ class World:
             repair = IndexRepair(directory, directory.disk, is_member=ports.cluster is not None)
             work = self.jobs = build_jobs(self.config, ports, repair)
         jobs = [self._adapted(job, ports) for job in work.jobs]
-        run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
         self.maintenance.is_ready()
+        await await_upgrade(ports.context.tasks, ports.index)
+        await run_steps(ports.context, directory)
+        run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
 
     def _job_ports(self, process: Process) -> JobPorts:
         devices = self._devices(process)

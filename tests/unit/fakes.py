@@ -18,9 +18,10 @@ from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.context import ConfiguredUser, GatewayContext, HostNames, ServiceSettings
 from rucket.state.apply import apply_entries
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, raise_cluster_version
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import RaiseClusterVersion, encode_command
 from rucket.state.outcomes import RecentOutcomes
+from rucket.state.rules.user_conversion import raise_version_and_convert
 from tests.simulator.index import first_of_groups
 from tests.support.large_tables import check_read
 
@@ -197,6 +198,13 @@ class FakeIndex(Index, Transaction):
         """See `Index.close`."""
 
 
+def started(index, version=NEWEST_CLUSTER_VERSION):
+    """Gives an empty index the cluster version that the first command of a new store sets."""
+    with index.transaction() as rows:
+        raise_version_and_convert(RaiseClusterVersion(bytes(ID_SIZE_BYTES), version), 0, rows)
+    return index
+
+
 class FakeCommits:
     """Applies commands at once.
 
@@ -355,10 +363,7 @@ class Node:
 
     def __init__(self, settings: ServiceSettings = SETTINGS) -> None:
         self.clock = FakeClock()
-        self.index = FakeIndex()
-        raise_cluster_version(
-            RaiseClusterVersion(bytes(ID_SIZE_BYTES), NEWEST_CLUSTER_VERSION), 0, self.index
-        )
+        self.index = started(FakeIndex())
         self.commits = FakeCommits(self.index, self.clock)
         self.blobs = FakeBlobs()
         self.tasks = AsyncioTasks(thread_count=2)

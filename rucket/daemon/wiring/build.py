@@ -34,7 +34,6 @@ from rucket.daemon.wiring.replicated_log import (
     shared_sealing_key,
 )
 from rucket.datadir.damaged_metadata import classify_metadata_damage
-from rucket.datadir.format_upgrade import FormatUpgrader
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
@@ -105,6 +104,7 @@ from rucket.store.wal.reader import log_extent
 from rucket.store.wal.segment_files import segment_names
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile, WatermarkFiles
+from rucket.upgrade.directory_format import FormatUpgrader
 from rucket.wire.s3.server_access_log import ServerAccessLog
 
 if TYPE_CHECKING:

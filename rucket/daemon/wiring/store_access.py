@@ -17,11 +17,14 @@ from rucket.datadir.data_directory import LOCK_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock
+from rucket.service.upgrade_gate import WAIT_S_MAX
+from rucket.upgrade.completion import await_upgrade
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from rucket.config.settings import Settings
+    from rucket.daemon.wiring.build import GatewayParts
     from rucket.ports.machine import StrandedDevices
     from rucket.service.context import ServiceContext
 
@@ -72,6 +75,7 @@ async def access_store(
             follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update), "nodes"
         )
     try:
+        await _require_upgrade(parts)
         yield settings, parts.context
     finally:
         if node_watcher is not None:
@@ -81,3 +85,14 @@ async def access_store(
         if cluster is not None:
             cluster.close()
         parts.index.close()
+
+
+async def _require_upgrade(parts: GatewayParts[ServiceContext]) -> None:
+    try:
+        await parts.tasks.within(WAIT_S_MAX, await_upgrade(parts.tasks, parts.index))
+    except TimeoutError:
+        raise ConfigurationError(
+            "the server has not joined a cluster yet, or its metadata is still that of an older "
+            "release. Start this release on all nodes, wait until the server is ready, and try "
+            "again"
+        ) from None

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rucket.config.settings import Settings
-from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.build import build_maintenance, build_node
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.devices.node_devices import prepare_node_devices
@@ -24,6 +23,7 @@ from rucket.state.commands import CreateBucket, DeleteObject, PutObject
 from rucket.state.outcomes import Committed
 from rucket.state.rows import find_bucket
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
+from rucket.upgrade.version_raising import raise_standalone_version
 from tests.simulation.consensus.cluster import replaced
 
 if TYPE_CHECKING:

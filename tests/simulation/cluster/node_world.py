@@ -23,7 +23,6 @@ from rucket.cluster.members import Members
 from rucket.cluster.placement import FragmentsPer
 from rucket.daemon.device_monitor import member_of, start_device_monitor
 from rucket.daemon.membership.cluster_nodes import follow_nodes, read_cluster
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.daemon.wiring.build import build_watermark_reader
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.replicas import total_disk_usage
@@ -43,6 +42,7 @@ from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
+from rucket.upgrade.version_raising import KnownVersions, raise_version_in_cluster
 from rucket.wire.internode.link_server import LinkService
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.situations import Situation

@@ -8,7 +8,6 @@ from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.config.database import DatabaseSettings
 from rucket.daemon.membership.cluster_nodes import follow_nodes
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.database.binding import join_database, read_binding, write_binding
 from rucket.database.confirmation import PositionConfirmer
 from rucket.database.history import CheckedReader, RolledBackError
@@ -22,6 +21,7 @@ from rucket.database.trimming import LogTrimmer
 from rucket.net.commits.commit_server import CommitServer
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.index.change_tracking import ChangeTrackingIndex
+from rucket.upgrade.version_raising import KnownVersions, raise_version_in_cluster
 from tests.simulation.cluster.node import Node
 from tests.simulation.consensus.cluster import MemberNetwork
 from tests.simulation.database.server import Connection

@@ -21,7 +21,11 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
+from rucket.state.cluster_version import (
+    NEWEST_CLUSTER_VERSION,
+    OLDEST_CLUSTER_VERSION,
+    PREVIOUS_CLUSTER_VERSION,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -68,14 +72,14 @@ def test_a_directory_of_an_earlier_release_is_brought_up_to_date(
 def test_a_directory_keeps_its_format_until_the_upgrade_is_finished(
     tmp_path: Path, directory: DataDirectory
 ) -> None:
-    """Its node announces no newer rules, so that no other node begins with them."""
+    """Its node announces the previous release's version, which holds the other nodes back."""
     _write_identity(tmp_path, OLDEST_CLUSTER_VERSION)
 
     held = directory.prepare(SystemClock(), SystemRandom(), finalizes_upgrades=False)
 
     assert (held.format_version, held.announced_version) == (
         OLDEST_CLUSTER_VERSION,
-        OLDEST_CLUSTER_VERSION,
+        PREVIOUS_CLUSTER_VERSION,
     )
     assert (
         directory.upgrade_format(NEWEST_CLUSTER_VERSION).announced_version == NEWEST_CLUSTER_VERSION
@@ -90,7 +94,7 @@ def test_a_new_directory_holds_no_upgrade_back(
     for _ in range(2):
         made = directory.prepare(SystemClock(), SystemRandom(), finalizes_upgrades=False)
         assert (made.format_version, made.announced_version) == (
-            OLDEST_CLUSTER_VERSION,
+            PREVIOUS_CLUSTER_VERSION,
             NEWEST_CLUSTER_VERSION,
         )
 

@@ -13,6 +13,7 @@ from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEnc
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import OpenObject, open_object
 from rucket.state.apply import apply_entries
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import CreateBucket, PutObject, encode_command
 from rucket.state.outcomes import Outcome, RecentOutcomes
 from rucket.state.rows import find_bucket, find_object_with_content, reference_count
@@ -21,6 +22,7 @@ from tests.simulator.process import Process, SimulatedClock, SimulatedRandom, Si
 from tests.simulator.scheduler import Scheduler
 from tests.simulator.trace import Trace
 from tests.unit.fake_blobs import FakeBlobs
+from tests.unit.fakes import started
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -94,11 +96,11 @@ class DirectCommits:
 class World:
     """One gateway and what it stands on; `bucket` is there already."""
 
-    def __init__(self, seed: int = 0, encryption: ObjectEncryption = NO_ENCRYPTION) -> None:
+    def __init__(self, seed=0, encryption=NO_ENCRYPTION, version=NEWEST_CLUSTER_VERSION):
         self.scheduler = Scheduler(seed, Trace())
         self.process = Process(self.scheduler, "gateway")
         self.tasks = SimulatedTasks(self.process)
-        self.index = SimulatedIndexFile(self.scheduler).open(self.process)
+        self.index = started(SimulatedIndexFile(self.scheduler).open(self.process), version)
         self.blobs = FakeBlobs()
         self.commits = DirectCommits(self)
         self.random = SimulatedRandom(self.scheduler, "gateway")

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.model.errors import ConfigurationError, LimitExceeded
 from rucket.model.messages.region_messages import Result
 from rucket.ports.index import Table
@@ -25,6 +24,7 @@ from rucket.state.outcomes import Rejected
 from rucket.state.rows import USER, find_user
 from rucket.state.rules import user_conversion
 from rucket.state.users.user_view import find_user_by_id, is_converted
+from rucket.upgrade.user_conversion import finish_user_conversion
 from tests.simulation.geo.administrators import policy
 from tests.simulation.geo.revocations import identities
 from tests.unit.service.replicating_sites import Site, Sites, settle

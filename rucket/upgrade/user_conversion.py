@@ -5,13 +5,13 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.state.commands import ConvertUsers
-from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.rules.user_conversion import has_users_to_convert
+from rucket.upgrade.completion import POLL_INTERVAL_S, is_upgraded
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,10 +20,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
-
-_POLL_INTERVAL_S: Final = 1.0
-_PAUSE_S: Final = 0.1
-"""The pause between batches, which leaves time to apply client commands."""
 
 _logger = logging.getLogger(__name__)
 
@@ -36,20 +32,15 @@ async def finish_user_conversion(
     is_leader: Callable[[], bool],
 ) -> None:
     """Commits conversion batches while this node is the leader, until all users are converted."""
-    while True:
-        with index.snapshot() as snapshot:
-            has_started, has_work = supports_iam_records(snapshot), has_users_to_convert(snapshot)
-        if has_started and not has_work:
-            return
-        pause_s = _POLL_INTERVAL_S
-        if has_work and is_leader():
+    while not index.read(is_upgraded):
+        if index.read(has_users_to_convert) and is_leader():
             try:
                 await store.commit(ConvertUsers(random.token_bytes(ID_SIZE_BYTES)))
-                pause_s = _PAUSE_S
+                continue
             except OperatingError as error:
                 _logger.debug(
                     "Users cannot be converted to the new format at the moment. The conversion "
                     "will be retried: %s",
                     error,
                 )
-        await tasks.sleep(pause_s)
+        await tasks.sleep(POLL_INTERVAL_S)

@@ -2,14 +2,14 @@
 
 import asyncio
 
-from rucket.database.migration import migrate_tables
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.state.commands import RaiseClusterVersion
+from rucket.upgrade.database_tables import migrate_tables
 from tests.unit.database.written_database import WrittenDatabase
 from tests.unit.state.applied_log import an_id
 
 
-def test_a_failed_step_is_repeated_and_the_format_waits_for_the_finalization():
+def test_a_failed_step_is_repeated_and_the_format_waits_for_the_upgrade_of_the_rows():
     database, formats, errors = WrittenDatabase(), [], [DatabaseUnavailableError("locked")]
 
     def migrate():
@@ -21,7 +21,7 @@ def test_a_failed_step_is_repeated_and_the_format_waits_for_the_finalization():
 
         async def sleep(self, _):
             formats.append(database.head.format_version)
-            database.write(RaiseClusterVersion(an_id(len(formats)), 4 + len(formats)))
+            database.write(RaiseClusterVersion(an_id(len(formats)), 6 + len(formats)))
 
     database.migrate = migrate
     asyncio.run(migrate_tables(database, database.local, Tasks()))

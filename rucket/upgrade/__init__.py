@@ -1,0 +1,1 @@
+"""One-time conversions of older data. Only code that opens or restores a store imports them."""

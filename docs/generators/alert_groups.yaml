@@ -163,6 +163,8 @@ rucket-replication:
     description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.
   RucketRootKeysDiffer:
     summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have different root keys
+  RucketRegionOutdated:
+    summary: Region {{ $labels.region }} refuses region {{ $labels.exported_region }}, which must be upgraded
   RucketRegionClockWrong:
     summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
     description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.

@@ -246,6 +246,7 @@ tests:
       - {series: 'rucket_region_lost_versions{region="eu", node="a", exported_region="us"}', values: "0x59 3x129 0x79"}
       - {series: 'rucket_region_comparison_timestamp_seconds{region="eu", node="a", exported_region="us"}', values: "-169200x189 11400x79"}
       - {series: 'rucket_region_root_key_differs{region="eu", node="a", exported_region="us"}', values: "0x59 1x129 0x79"}
+      - {series: 'rucket_region_outdated{region="eu", node="a", exported_region="us"}', values: "0x59 1x129 0x79"}
       - {series: 'rucket_hlc_ahead_seconds{region="eu", node="a", exported_region="us"}', values: "4x269"}
       - {series: 'rucket_clock_jump_seconds{region="eu", node="a"}', values: "0x59 86400x129 0x79"}
       - {series: 'rucket_log_ahead_seconds{region="eu", node="a"}', values: "0x59 86400x129 0x79"}
@@ -265,6 +266,7 @@ tests:
           - {labels: '{alertname="RucketRegionDataLost"}', value: 1}
           - {labels: '{alertname="RucketRegionComparisonOverdue"}', value: 1}
           - {labels: '{alertname="RucketRootKeysDiffer"}', value: 1}
+          - {labels: '{alertname="RucketRegionOutdated"}', value: 1}
           - {labels: '{alertname="RucketRegionClockWrong"}', value: 1}
           - {labels: '{alertname="RucketClockJumped"}', value: 1}
           - {labels: '{alertname="RucketLogAhead"}', value: 1}

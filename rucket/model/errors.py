@@ -621,6 +621,14 @@ class RegionRejectedError(OperatingError):
     """A peer region rejected a request. The message contains the region's reason."""
 
 
+class RegionOutdatedError(RegionRejectedError):
+    """A peer region is refused until its upgrade. The changes of both regions are retained."""
+
+    def __init__(self, message: str, cluster_version: int) -> None:
+        super().__init__(message)
+        self.cluster_version = cluster_version
+
+
 class LogFailedError(OperatingError):
     """The log could not be made durable.
 

@@ -122,7 +122,8 @@ class PeerRegion(Protocol):
     """A client for a peer region.
 
     Every method raises RegionUnreachableError if the region does not respond in time, and
-    RegionRejectedError with the region's reason if the region rejects the request.
+    RegionRejectedError with the region's reason if the region rejects the request. Every method
+    raises RegionOutdatedError if the region's cluster version is too old for this release.
     """
 
     @property

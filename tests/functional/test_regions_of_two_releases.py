@@ -1,4 +1,4 @@
-"""A region of the previous release replicates with an upgraded region, and is upgraded."""
+"""An upgraded region replicates with the previous release, and refuses older releases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.functional.previous_release import unpack_release
+from tests.functional.previous_release import run_release, unpack_release
 from tests.support.clients import boto_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
@@ -90,7 +90,7 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
 @pytest.mark.parametrize("old_name", [NAMES[0], pytest.param(NAMES[1], marks=pytest.mark.slow)])
 def test_regions_replicate_in_both_directions_during_an_upgrade(tmp_path, old_name):
     (source := tmp_path / "released").mkdir()
-    unpack_release(source, "8492525")
+    unpack_release(source)
     regions = Regions(tmp_path)
     old = regions.servers[old_name]
     old.command = (sys.executable, "-P", "-m", "rucket")
@@ -128,3 +128,56 @@ def test_regions_replicate_in_both_directions_during_an_upgrade(tmp_path, old_na
         old.environment.clear()
         old.start()
         exchange("upgraded")
+
+
+@pytest.mark.parametrize("commit", ["b32f4d4", pytest.param("503679c", marks=pytest.mark.slow)])
+def test_an_outdated_region_is_refused_and_all_changes_arrive_after_its_upgrade(tmp_path, commit):
+    (source := tmp_path / "released").mkdir()
+    unpack_release(source, commit)
+    regions = Regions(tmp_path)
+    for server in regions.servers.values():
+        run_release(server, source)
+    new, old = regions.servers.values()
+
+    def upgrade(server):
+        run_release(server, None)
+        server.start()
+
+    def keys(name):
+        listing = regions.client(name).list_objects_v2(Bucket="shared")
+        return {each["Key"] for each in listing.get("Contents", [])}
+
+    def is_refused(name):
+        status = regions.geo_command(name, "status")
+        return f"Stop all nodes of region {NAMES[1]}" in status["regions"][0]["reason"]
+
+    def problems():
+        return run_rucket("admin", "problems", "-e", new.endpoint, "-f", "json").stdout
+
+    with ExitStack() as stack:
+        first, second = regions.start(stack)
+        first.create_bucket(Bucket="shared")
+        for key in ("kept", "deleted"):
+            first.put_object(Bucket="shared", Key=key, Body=b"")
+        regions.await_same("shared")
+        old.stop()
+        first.put_object(Bucket="shared", Key="before", Body=b"an old log record")
+        new.stop()
+        old.start()
+        second.put_object(Bucket="shared", Key="outdated", Body=os.urandom(2_000_000))
+        second.delete_object(Bucket="shared", Key="deleted")
+        upgrade(new)
+        first.put_object(Bucket="shared", Key="upgraded", Body=b"a new log record")
+        _iam(new).create_user(UserName="app")
+
+        wait_until(lambda: all(map(is_refused, NAMES)), "both regions report the refusal")
+        wait_until(lambda: "RucketRegionOutdated" in problems(), "the problem")
+        assert keys(NAMES[0]) == {"kept", "deleted", "before", "upgraded"}
+        assert keys(NAMES[1]) == {"kept", "outdated"}
+
+        old.stop()
+        upgrade(old)
+        regions.await_same("shared")
+        assert keys(NAMES[0]) == {"kept", "before", "upgraded", "outdated"}
+        wait_until(lambda: _state(_iam(old)) == ([], set()), "the user")
+        wait_until(lambda: "RucketRegionOutdated" not in problems(), "the end of the problem")

@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.errors import RegionOutdatedError, RegionRejectedError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
@@ -22,7 +21,6 @@ from rucket.service.geo.progress.watermarks import (
 )
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.service.region_support import PEER_VERSION
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -61,7 +59,16 @@ class Handshakes:
         # A position that arrives during the handshake could conceal that this region has lost data.
         with self._ports.gateway.index.snapshot() as snapshot:
             received = received_position(snapshot, name)
-        handshake = await self._ports.tasks.run_blocking(self._ports.other.handshake, local_name)
+        try:
+            handshake = await self._ports.tasks.run_blocking(
+                self._ports.other.handshake, local_name
+            )
+        except RegionOutdatedError as error:
+            self._ports.observer.checked_version(name, is_outdated=True)
+            # The oldest releases report 0, which the note reserves for an unknown version.
+            await self._record_version(max(error.cluster_version, 1))
+            raise
+        self._ports.observer.checked_version(name, is_outdated=False)
         if handshake.protocol_version != PROTOCOL_VERSION:
             raise RegionRejectedError(
                 f"region {name} uses version {handshake.protocol_version} of the inter-region "
@@ -94,7 +101,7 @@ class Handshakes:
             await record_backfill(self._ports.gateway, name, self.peer_version)
             await self._record_sent(handshake.told)
         await self._record_iam_support()
-        await self._record_version()
+        await self._record_version(self.peer_version)
         await self._record_target_progress()
         return handshake
 
@@ -111,14 +118,12 @@ class Handshakes:
         if note is not None:
             await self._ports.commit_notes(note)
 
-    async def _record_version(self) -> None:
+    async def _record_version(self, version: int) -> None:
         """Records the other region's cluster version, which every gateway needs."""
         with self._ports.gateway.index.snapshot() as snapshot:
-            if cluster_version(snapshot) < GUARANTEES_VERSION:
-                return
             recorded = PEER_VERSION.read(snapshot, self._ports.stream)
-        if recorded != self.peer_version:
-            await self._ports.commit_notes(PEER_VERSION.update(self.peer_version))
+        if recorded != version:
+            await self._ports.commit_notes(PEER_VERSION.update(version))
 
     async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
         """Periodically records the other region's replication progress.

@@ -5,6 +5,8 @@
 A region may have several nodes. The client uses the same node until it stops responding, fails
 authentication or keeps refusing calls, and then fails over to the next. A single bandwidth limit
 applies to all calls.
+
+An outdated region receives nothing but handshakes (`rucket.model.messages.region_versions`).
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from typing_extensions import override
 
-from rucket.model.errors import RegionRejectedError, RegionUnreachableError
+from rucket.model.errors import RegionOutdatedError, RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.backlog_messages import BacklogQuery, BacklogReport
 from rucket.model.messages.comparison_messages import CompareReply
 from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
@@ -33,6 +35,7 @@ from rucket.model.messages.region_messages import (
     encode_message,
     encode_piece,
 )
+from rucket.model.messages.region_versions import require_supported_region
 from rucket.net.clients.http_client import REQUEST_ERRORS
 from rucket.net.regions.forwarded_call import ForwardedCall
 from rucket.net.regions.link_compression import LinkCompression
@@ -56,6 +59,7 @@ RESPONSE_TIMEOUT_S: Final = 60.0
 """How long a request may go without progress. Its total duration is not limited."""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
+_HANDSHAKE_METHOD: Final = "GET"
 _PIECE_METHOD: Final = "PUT"
 _FURTHER_NODES_MAX: Final = 3
 """How many further nodes get a refused call. The reason for a refusal often applies to all."""
@@ -89,6 +93,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         self._wait_s = wait_s
         self._closed = threading.Event()
         self._compression = LinkCompression()
+        self._is_supported = False
 
     @property
     @override
@@ -118,7 +123,33 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
 
     @override
     def handshake(self, local_region: str) -> RegionHandshake:
-        return self._decode_response(self._send_request("GET", f"?{local_region}"), RegionHandshake)
+        return self._accept_handshake(self._send_request(_HANDSHAKE_METHOD, f"?{local_region}"))
+
+    def _accept_handshake(self, data: bytes) -> RegionHandshake:
+        handshake = self._decode_response(data, RegionHandshake)
+        try:
+            require_supported_region(self._name, handshake.cluster_version)
+        except RegionOutdatedError:
+            self._is_supported = False
+            raise
+        self._is_supported = True
+        return handshake
+
+    def _check_version(self, node: HttpClient) -> None:
+        """Performs a handshake with a node, unless the region is known to be supported.
+
+        If the node refuses the handshake, the response to the actual call reports the reason.
+        """
+        if not self._is_supported:
+            response = node.exchange(
+                _HANDSHAKE_METHOD, f"{PATH}?", {}, b"", MESSAGE_SIZE_BYTES_MAX, RESPONSE_TIMEOUT_S
+            )
+            if response.status == HTTPStatus.OK:
+                self._accept_handshake(self._body_of(response))
+
+    def _connect(self, node: HttpClient) -> PooledConnection:
+        self._check_version(node)
+        return node.borrow(RESPONSE_TIMEOUT_S)
 
     @override
     def send_changes(self, batch: Batch) -> BatchResponse:
@@ -165,14 +196,14 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     @override
     def forward(self, request: ForwardedRequest) -> ForwardedResponse:
         def read(node: HttpClient) -> ForwardedResponse:
-            return self._forward_over(node.borrow(RESPONSE_TIMEOUT_S), request, trace)
+            return self._forward_over(self._connect(node), request, trace)
 
         with begin_span("forward", **{"rucket.region": self._name}) as span:
             trace = span.headers.get(TRACE_PARENT, "")
             if request.method in _SAFE_METHODS:
                 return self._first_response(read)
             # Once a write has been sent it may have been executed, so no other node is tried.
-            pooled = self._first_response(lambda node: node.borrow(RESPONSE_TIMEOUT_S))
+            pooled = self._first_response(self._connect)
             try:
                 return self._forward_over(pooled, request, trace)
             except REQUEST_ERRORS as error:
@@ -190,7 +221,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     @override
     def open_stream(self, request: ForwardedRequest) -> ForwardedStream:
         def open_at(node: HttpClient) -> ForwardedCall:
-            call = ForwardedCall(node.borrow(RESPONSE_TIMEOUT_S), request, trace, self._throttle)
+            call = ForwardedCall(self._connect(node), request, trace, self._throttle)
             call.await_continue()
             return call
 
@@ -279,6 +310,8 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
         def send(node: HttpClient) -> HttpResponse:
+            if method != _HANDSHAKE_METHOD:
+                self._check_version(node)
             return node.exchange(
                 method, PATH + path, span.headers, body, MESSAGE_SIZE_BYTES_MAX, RESPONSE_TIMEOUT_S
             )

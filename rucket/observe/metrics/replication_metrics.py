@@ -57,6 +57,11 @@ class RegionMetrics:
             "1 if the peer region reported a different root key in its last handshake.",
             "region",
         )
+        self._outdated = gauge(
+            "rucket_region_outdated",
+            "1 if the peer region is refused, because its cluster version is too old.",
+            "region",
+        )
         self._waits = counter(
             "rucket_hlc_waits_total",
             "Number of times that replication waited for the peer region's clock to catch up.",
@@ -84,6 +89,10 @@ class RegionMetrics:
     def compared_root_keys(self, region: str, *, differ: bool) -> None:
         """Sets whether the region has a different root key."""
         self._root_key.labels(region).set(differ)
+
+    def checked_version(self, region: str, *, is_outdated: bool) -> None:
+        """Sets whether the region's cluster version is too old."""
+        self._outdated.labels(region).set(is_outdated)
 
     def is_in(self, region: str, state: str) -> None:
         """Sets the current state of the stream."""

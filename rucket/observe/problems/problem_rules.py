@@ -463,6 +463,15 @@ RULES: Final = (
         is_leader_only=True,
     ),
     Rule(
+        "RucketRegionOutdated",
+        _CRITICAL,
+        _MINUTE,
+        above("rucket_region_outdated", 0, "max by (region, exported_region)"),
+        "Region {region} must be upgraded",
+        "Its cluster version is too old for this release, so changes wait in both directions.",
+        is_leader_only=True,
+    ),
+    Rule(
         "RucketRegionClockWrong",
         _WARNING,
         5 * _MINUTE,

@@ -352,6 +352,13 @@ RUNBOOKS: Final = {
         "Check that the other region is reachable and upgraded, and that the `region-comparison` "
         "job is not paused in either region.",
     ),
+    "RucketRegionOutdated": _runbook(
+        "upgrades.md#upgrading-regions",
+        "Stop all nodes of the outdated region.",
+        "Start those nodes with the release that this region runs.",
+        "Run `rucket geo status` in both regions until the state is `following`. Do not remove "
+        "either region before that, because each has changes that the other lacks.",
+    ),
     "RucketRootKeysDiffer": _runbook(
         "production.md#rotating-the-root-key",
         "If you are rotating the root key, finish the rotation on every node of every region.",

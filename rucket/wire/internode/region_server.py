@@ -126,13 +126,11 @@ class Route(NamedTuple):
     Attributes:
         path: A regular expression for the path after `PATH`.
         respond: Returns the response message, or the bytes of the response.
-        needs_join: Whether the request is refused until this region has joined.
     """
 
     method: str
     path: str
     respond: Callable[[AdmittedRequest], Awaitable[Record | bytes]]
-    needs_join: bool = True
 
 
 async def _handshake(request: AdmittedRequest) -> RegionHandshake:
@@ -232,7 +230,7 @@ def _coordinator(request: AdmittedRequest) -> RegionCoordinator:
 
 
 ROUTES: Final = (
-    Route("GET", "", _handshake, needs_join=False),
+    Route("GET", "", _handshake),
     Route("POST", "/changes", _apply_changes),
     Route("POST", "/uploads", _open_upload),
     Route("PUT", "/uploads/([0-9a-f]{48})/([0-9a-f]{32})/([0-9]{1,5})", _store_piece),
@@ -264,10 +262,11 @@ class RegionsApp:
         """Handles a request."""
         is_forwarded = _FORWARDED in dict(scope["headers"])
         route, arguments = (None, ()) if is_forwarded else _find_route(scope)
-        sender, needs_join = scope.get(PEER_NAME, ""), route is not None and route.needs_join
+        is_handshake = route is not None and not route.path
+        sender, needs_join = scope.get(PEER_NAME, ""), route is not None and not is_handshake
         headers: HeaderPairs = []
         try:
-            admit_sender(self._context, sender, needs_join=needs_join)
+            admit_sender(self._context, sender, needs_join=needs_join, is_handshake=is_handshake)
         except RegionRejectedError as error:
             status, body = HTTPStatus.CONFLICT, str(error).encode()
             if is_forwarded:  # The forwarding region passes the response on to an S3 client.

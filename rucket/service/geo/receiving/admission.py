@@ -20,11 +20,14 @@ import msgspec
 
 from rucket.model.errors import RegionRejectedError
 from rucket.model.messages.region_messages import Result, SentVersion
+from rucket.model.messages.region_versions import require_supported_region
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.horizon import HorizonCheck, last_deleted_hlc
 from rucket.service.geo.comparison.notes import TRIGGER
 from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
+from rucket.service.region_support import PEER_VERSION, REGION_STREAM_PREFIX
 from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import Batch, BatchResponse
@@ -33,13 +36,16 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
 
 
-def admit_sender(context: ServiceContext, sender: str, *, needs_join: bool) -> None:
-    """Checks that a request comes from a member of the deployment.
+def admit_sender(
+    context: ServiceContext, sender: str, *, needs_join: bool, is_handshake: bool
+) -> None:
+    """Checks that a request comes from a member of the deployment that is not outdated.
 
     Args:
-        sender: The name in the caller's certificate. Every release puts its region's name there,
-            including the releases that omit the name from some messages.
+        sender: The name in the caller's certificate.
         needs_join: Whether the request is refused until this region has joined.
+        is_handshake: A handshake is always permitted, because it is how two regions learn that both
+            have been upgraded.
 
     Raises:
         RegionRejectedError: The request is refused. The message explains the remedy.
@@ -54,6 +60,23 @@ def admit_sender(context: ServiceContext, sender: str, *, needs_join: bool) -> N
     if needs_join and not context.index.read(joined_region_name):
         raise RegionRejectedError(
             f"region {local} has not joined the other regions. Run `rucket geo join` in that region"
+        )
+    if not is_handshake:
+        with context.index.snapshot() as snapshot:
+            _check_version(snapshot, local, sender)
+
+
+def _check_version(snapshot: Snapshot, local: str, sender: str) -> None:
+    """Checks the sender's recorded version. A peer that was never reached has none, and passes."""
+    stream = REGION_STREAM_PREFIX + sender
+    if version := PEER_VERSION.read(snapshot, stream):
+        require_supported_region(sender, version)
+    elif stream_position(snapshot, stream) is not None:
+        # The last handshake took place under a release that recorded no versions.
+        raise RegionRejectedError(
+            f"region {local} has been upgraded, and accepts nothing from region {sender} until its "
+            f"replication job has checked that region's cluster version. If this persists, run "
+            f"`rucket geo status` in region {local}"
         )
 
 

@@ -120,6 +120,9 @@ class _Ports:
     def compared_root_keys(self, region: str, *, differ: bool) -> None:
         pass
 
+    def checked_version(self, region: str, *, is_outdated: bool) -> None:
+        pass
+
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         pass
 

@@ -14,6 +14,7 @@ from rucket.model.messages.region_messages import (
     RegionHandshake,
     encode_message,
 )
+from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
@@ -28,7 +29,8 @@ BATCH = Batch("eu", (), ())
 class Node:
     """Responds to handshakes, and gives every other request the status `status`."""
 
-    def __init__(self, status=200, secret=SECRET):
+    def __init__(self, status=200, secret=SECRET, version=OLDEST_REGION_VERSION):
+        self.version = version
         self.status, self.secret, self.request_count = status, secret, 0
 
     def server(self):
@@ -36,7 +38,9 @@ class Node:
 
         class Handler(StubHandler):
             def do_GET(self):
-                self._respond(200, encode_message(RegionHandshake(PROTOCOL_VERSION, "us", "us", 0)))
+                identity = PROTOCOL_VERSION, "us", "us", 0
+                handshake = RegionHandshake(*identity, cluster_version=node.version)
+                self._respond(200, encode_message(handshake))
 
             def do_POST(self):
                 self.read_body()

@@ -52,6 +52,7 @@ class _LongAgo(SystemClock):
 class _FullRegion(StubHandler):
     def do_GET(self):
         self.send_response(507)
+        self.send_header("content-length", "18")
         self.end_headers()
         self.wfile.write(b"free some on /data")
 

@@ -40,7 +40,9 @@ async def shake_hands(us, eu):
     ports = structs.replace(
         us.links["eu"].lane._ports,
         other=SimpleNamespace(name="eu", handshake=lambda _: response),
-        observer=SimpleNamespace(compared_root_keys=ignore, clock_differs=ignore),
+        observer=SimpleNamespace(
+            checked_version=ignore, compared_root_keys=ignore, clock_differs=ignore
+        ),
     )
     await Handshakes(ports).perform()
 

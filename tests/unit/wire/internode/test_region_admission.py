@@ -7,7 +7,14 @@ from dataclasses import replace
 import pytest
 
 from rucket.model.messages.region_messages import FORWARDED_HEADER, PATH
+from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
+from rucket.model.records import StreamPosition
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT, PEER_NAME
+from rucket.ports.index import Table
+from rucket.service.region_support import PEER_VERSION
+from rucket.state.commands import NoteStream
+from rucket.state.rows import JOINED_REGION_NAME
+from rucket.state.rules.stream_rules import update_stream
 from rucket.wire.internode import region_server
 from rucket.wire.internode.region_server import ROUTES, RegionsApp
 from tests.unit.fakes import SETTINGS, Node
@@ -20,8 +27,11 @@ def _path_of(route):
     return re.sub(r"\(\[[^]]+\](?:\{(\d+)[^}]*\}|\+)\)", lambda m: "0" * int(m[1] or 1), route.path)
 
 
-def _call(sender, method="GET", path="", headers=()):
-    """Calls region eu, which has not joined. Returns the response and the reached handlers."""
+def _call(sender, method="GET", path="", headers=(), version=None):
+    """Calls region eu, and returns the response and the reached handlers.
+
+    With a `version`, eu has joined and has recorded that version of us. Version 0 has no record.
+    """
     responses, reached = [], []
 
     async def respond(*_):
@@ -47,6 +57,11 @@ def _call(sender, method="GET", path="", headers=()):
 
     async def call():
         node = Node(settings)
+        if version is not None:
+            node.index.put(Table.META, JOINED_REGION_NAME, b"eu")
+            notes = (PEER_VERSION.update(version),) if version else ()
+            command = NoteStream(bytes(16), "geo/us", StreamPosition(1, 1), notes)
+            update_stream(command, 1, node.index)
         await RegionsApp(node.gateway, respond)(scope, receive, send)
         node.tasks.close()
 
@@ -81,3 +96,34 @@ def test_a_request_that_a_removed_region_forwards_gets_an_s3_error():
 
     assert (response["status"], reached) == (503, [])
     assert b"<Code>ServiceUnavailable</Code>" in response["body"]
+
+
+@EVERY_ROUTE
+@pytest.mark.parametrize(
+    ("version", "advice"),
+    [(0, b"rucket geo status"), (OLDEST_REGION_VERSION - 1, b"Stop all nodes of region us")],
+    ids=["unchecked", "outdated"],
+)
+def test_only_the_handshake_runs_for_a_region_that_may_be_outdated(route, version, advice):
+    response, reached = _call("us", route.method, _path_of(route), version=version)
+
+    if route.path:
+        assert (response["status"], reached) == (409, [])
+        assert advice in response["body"]
+    else:
+        assert (response["status"], reached) == (200, [""])
+
+
+@EVERY_ROUTE
+def test_every_route_runs_for_a_region_of_the_previous_release(route):
+    response, _ = _call("us", route.method, _path_of(route), version=OLDEST_REGION_VERSION)
+
+    assert response["status"] == 200
+
+
+def test_a_request_that_an_outdated_region_forwards_gets_an_s3_error():
+    headers = [(FORWARDED_HEADER.encode(), b"a:1")]
+    response, reached = _call("us", "DELETE", headers=headers, version=OLDEST_REGION_VERSION - 1)
+
+    assert (response["status"], reached) == (503, [])
+    assert b"Stop all nodes of region us" in response["body"]

@@ -8,6 +8,7 @@ import pytest
 from rucket.model.messages.region_messages import FORWARDED_HEADER
 from rucket.ports.asgi import PEER_NAME, TLS_VERSION
 from rucket.wire.internode.region_server import RegionsApp
+from tests.unit.fakes import FakeIndex
 
 
 @pytest.mark.parametrize(
@@ -22,9 +23,8 @@ def test_only_the_forwarding_region_states_the_tls_version(forwarded, expected):
         seen.append((scope[TLS_VERSION], scope["client"]))
 
     headers = [(FORWARDED_HEADER.encode(), forwarded), (b"x-rucket-forwarded-tls", b"1.3")]
-    app = RegionsApp(
-        SimpleNamespace(settings=SimpleNamespace(region="eu", other_regions=("us",))), s3
-    )
+    settings = SimpleNamespace(region="eu", other_regions=("us",))
+    app = RegionsApp(SimpleNamespace(settings=settings, index=FakeIndex()), s3)
     asyncio.run(app({"headers": headers, TLS_VERSION: "1.3", PEER_NAME: "us"}, None, None))
 
     assert seen == [(expected, ("10.0.0.1", 5))]

@@ -80,8 +80,7 @@ SECTIONS: Final[dict[str, list[Route]]] = {
     "Limits and compression": [
         *_setting(
             "buckets/{name}/rate-limits",
-            "a bucket's rate limits. In this section, `outdated_regions` lists the regions that "
-            "ignore a setting until their upgrade is finalized",
+            "a bucket's rate limits",
             limits.RateChange,
         ),
         *_setting("users/{name}/rate-limits", "the rate limits of an account's root user", None),

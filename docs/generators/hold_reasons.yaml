@@ -28,10 +28,6 @@ index-damaged:
   scope: Orphans, or that row
   action: Wait for the [automatic repair](../guides/jobs.md#automatic-repair-of-the-index),
     or run `rucket verify`.
-upgrade-unfinished:
-  cause: The action needs a newer cluster version.
-  scope: A key
-  action: Run `rucket cluster finish-upgrade`.
 restore-unfinished:
   cause: A restore is running or was interrupted.
   scope: All buckets

@@ -179,7 +179,7 @@ groups:
     expr: |-
       rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished|placement-unsettled|repair-unfinished"} > 86400
       or
-      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|catching-up|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost|node-unavailable|rebalance-paused|device-blocked|low-space"} > 15
+      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|restore-unfinished|regions-unconfigured|not-joined|catching-up|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost|node-unavailable|rebalance-paused|device-blocked|low-space"} > 15
       or
       rucket_job_held_seconds{reason="paused"} > 0
     for: 30m

@@ -292,8 +292,6 @@ class NotificationSettings(Section):
         poll_interval_ms: interval between checks for new events.
         set_aside_bytes_max: maximum size of the events that are set aside for each target. At the
             limit, or with 0, an event that the target does not accept blocks the target.
-        legacy_minio_format: give targets with ``format = "minio"`` the messages of release 0.2.0,
-            which have Amazon S3's events and fields in MinIO's envelope.
         listeners_max: maximum number of clients per worker process that listen for events, as
             ``mc watch`` does. Each user gets a fair share. 0 disables listening.
         record_requesters: record who made each change even if there are no targets, so that
@@ -306,7 +304,6 @@ class NotificationSettings(Section):
     backlog_bytes_max: int = Field(default=1024**3, ge=1024**2, le=1 << 50)
     poll_interval_ms: int = Field(default=200, ge=10, le=60_000)
     set_aside_bytes_max: int = Field(default=64 * 1024**2, ge=0, le=1024**3)
-    legacy_minio_format: bool = False
     listeners_max: int = Field(default=128, ge=0, le=10_000)
     record_requesters: bool = False
 

@@ -119,22 +119,22 @@ class ClusterMonitoring(Monitoring):
         return [self._node, *(each.name for each in peers)]
 
     @override
-    def status(self, node: str) -> NodeStatus | None:
+    def status(self, node: str) -> NodeStatus:
         return self._query(node, "status", NodeStatus)
 
     @override
-    def samples(self, node: str, range_name: str) -> Sequence[Sample] | None:
+    def samples(self, node: str, range_name: str) -> Sequence[Sample]:
         return self._query(node, f"samples/{range_name}", list[Sample])
 
     @override
-    def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize] | None:
+    def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize]:
         return self._query(node, f"buckets/{bucket_id}", list[BucketSize])
 
-    def latencies(self, node: str) -> Sequence[int] | None:
+    def latencies(self, node: str) -> Sequence[int]:
         """See `rucket.jobs.pacing.governor.ClientLatencies.latencies`."""
         return self._query(node, "latencies", list[int])
 
-    def _query(self, node: str, query: str, kind: type[T]) -> T | None:
+    def _query(self, node: str, query: str, kind: type[T]) -> T:
         response: bytes | None
         if node == self._node:
             response = self._files.respond(query)
@@ -142,7 +142,9 @@ class ClusterMonitoring(Monitoring):
             response = peers[0].monitoring(query)
         else:
             raise DeviceError(f"node {node} is not in the cluster")
+        if response is None:
+            raise DeviceError(f"node {node} does not support the monitoring query {query}")
         try:
-            return None if response is None else json_decoder(kind).decode(response)
+            return json_decoder(kind).decode(response)
         except UNDECODABLE as error:
             raise DeviceError(f"node {node} sent invalid monitoring data: {error}") from error

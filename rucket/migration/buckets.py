@@ -117,9 +117,9 @@ class BucketImport:
         except RefusedError as error:
             raise NotImportedError(
                 Status.FAILED,
-                f"The bucket exists, but could not be made to ignore ACLs: {error}. This requires "
-                "cluster version 6. Upgrade the server and run the import again, or pass "
-                "--keep-acls to accept that ACL headers can make uploads public.",
+                f"The bucket exists, but could not be made to ignore ACLs: {error}. Run the "
+                "import again, or pass --keep-acls to accept that ACL headers can make uploads "
+                "public.",
             ) from error
 
     def _make_compatible(self, item: Item) -> None:

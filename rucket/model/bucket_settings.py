@@ -5,7 +5,6 @@
 
 from typing import Final, NamedTuple
 
-from rucket.model import feature_versions as versions
 from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.compatibility import COMPATIBILITY
@@ -15,6 +14,7 @@ from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.buckets.replication import REPLICATION
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.model.objects.imports import IMPORT
 
 
@@ -22,7 +22,8 @@ class BucketSetting(NamedTuple):
     """The rules for storing one kind of document.
 
     Attributes:
-        since_version: The first cluster version in which every node obeys the document.
+        since_version: The first cluster version in which every node obeys the document, or 0
+            if every supported release obeys it.
         effect: Determines how the document is ordered between regions.
         checked_against: The documents that a request reads to decide whether, or what, it stores.
             The change is applied only if they have not changed since.
@@ -47,7 +48,7 @@ BUCKET_SETTINGS: Final = {
     documents.TAGGING: BucketSetting(
         _ALWAYS, AccessEffect.CONDITION, (documents.ABAC, documents.TAGGING)
     ),
-    documents.ABAC: BucketSetting(versions.ABAC_VERSION, AccessEffect.CONDITION),
+    documents.ABAC: BucketSetting(_ALWAYS, AccessEffect.CONDITION),
     documents.LIFECYCLE: BucketSetting(_ALWAYS, AccessEffect.EXPIRY),
     # Object Lock cannot be disabled, and its default spares old versions.
     documents.OBJECT_LOCK: BucketSetting(_ALWAYS, AccessEffect.NONE),
@@ -55,15 +56,13 @@ BUCKET_SETTINGS: Final = {
     documents.LOGGING: BucketSetting(_ALWAYS, AccessEffect.NONE),
     documents.PLACEMENT: BucketSetting(_ALWAYS, AccessEffect.NONE),
     documents.WEBSITE: BucketSetting(_ALWAYS, AccessEffect.NONE),
-    COMPATIBILITY: BucketSetting(versions.COMPATIBILITY_VERSION, AccessEffect.NONE),
-    COMPRESSION: BucketSetting(versions.COMPRESSION_VERSION, AccessEffect.NONE, (COMPRESSION,)),
-    DECLARED_LIMITS: BucketSetting(
-        versions.DECLARED_ACCESS_VERSION, AccessEffect.LIMIT, (DECLARED_LIMITS,)
-    ),
-    IMPORT: BucketSetting(versions.IMPORTS_VERSION, AccessEffect.NONE),
-    NOTIFICATION: BucketSetting(versions.NOTIFICATIONS_VERSION, AccessEffect.NONE),
-    QUOTA: BucketSetting(versions.QUOTAS_VERSION, AccessEffect.NONE, (QUOTA,)),
-    RATE_LIMITS: BucketSetting(versions.TENANT_LIMITS_VERSION, AccessEffect.NONE, (RATE_LIMITS,)),
+    COMPATIBILITY: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    COMPRESSION: BucketSetting(_ALWAYS, AccessEffect.NONE, (COMPRESSION,)),
+    DECLARED_LIMITS: BucketSetting(DECLARED_ACCESS_VERSION, AccessEffect.LIMIT, (DECLARED_LIMITS,)),
+    IMPORT: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    NOTIFICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
+    QUOTA: BucketSetting(_ALWAYS, AccessEffect.NONE, (QUOTA,)),
+    RATE_LIMITS: BucketSetting(_ALWAYS, AccessEffect.NONE, (RATE_LIMITS,)),
     REPLICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
     "encryption": BucketSetting(_ALWAYS, AccessEffect.NONE),
 }

@@ -20,14 +20,11 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.model.errors import MalformedPolicy
-from rucket.model.feature_versions import NEW_KEYS_VERSION
 from rucket.model.invalid_field import InvalidField, within
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.actions import ACTIONS, is_admin_action
 from rucket.policy.condition_keys import (
     is_bucket_policy_key,
-    is_identity_policy_key,
-    is_new_key,
     may_be_provided,
 )
 from rucket.policy.policy_conditions import (
@@ -447,23 +444,6 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
                     condition.key,
                 )
     return policy
-
-
-def check_keys_for_version(policy: BucketPolicy, version: int) -> None:
-    """Checks that all nodes at the given cluster version understand a policy's condition keys.
-
-    Raises:
-        MalformedPolicy: An older node would reject or ignore a key.
-    """
-    if version >= NEW_KEYS_VERSION:
-        return
-    for statement in policy.statements:
-        for condition in statement.conditions:
-            if is_new_key(condition.key) and is_identity_policy_key(condition.key):
-                raise MalformedPolicy(
-                    f"The condition key {condition.key} requires cluster version "
-                    f"{NEW_KEYS_VERSION}. Upgrade all nodes and finalize the upgrade first."
-                )
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -94,35 +94,6 @@ IAM_KEYS: Final = _keys(
 Requests provide only ``iam:PassedToService``, ``iam:PermissionsBoundary`` and ``iam:PolicyARN``.
 """
 
-_KEYS_OF_VERSION_4: Final = (
-    _keys(
-        "aws",
-        """
-        calledvia calledviafirst calledvialast chatbotsourcearn ec2instancesourceprivateipv4
-        ec2instancesourcevpc multifactorauthage principalorgid principalorgpaths sourceorgid
-        sourceorgpaths sourceowner sourcevpc sourcevpcarn sourcevpce vpceaccount vpceorgid
-        vpceorgpaths vpcsourceip
-        """,
-    )
-    | _keys(
-        "s3",
-        """
-        accessgrantsinstancearn accesspointnetworkorigin dataaccesspointaccount dataaccesspointarn
-        destinationregion isreplicationpauserequest
-        """,
-    )
-    | _keys(
-        "iam",
-        """
-        associatedresourcearn awsservicename organizationspolicyid passedtoservice
-        permissionsboundary policyarn
-        """,
-    )
-    | PROVIDED_KEYS
-    - _keys("aws", "requestedregion resourceaccount tagkeys")
-    - _keys("s3", "locationconstraint resourceaccount")
-)
-_TAG_KEYS_OF_VERSION_4: Final = (EXISTING_TAG, "aws:principaltag/", "s3:requestobjecttag/")
 
 _OWN_PREFIXES: Final = ("aws:", "iam:", "s3:")
 LISTING_KEYS: Final = frozenset({"s3:delimiter", "s3:max-keys", "s3:prefix"})
@@ -177,12 +148,4 @@ def is_identity_policy_key(name: str) -> bool:
         or lowered in IAM_KEYS
         or lowered.startswith("iam:resourcetag/")
         or is_condition_key(lowered)
-    )
-
-
-def is_new_key(name: str) -> bool:
-    """Returns whether a condition key is too new for cluster versions below `NEW_KEYS_VERSION`."""
-    lowered = name.lower()
-    return lowered.startswith(_OWN_PREFIXES) and not (
-        lowered in _KEYS_OF_VERSION_4 or lowered.startswith(_TAG_KEYS_OF_VERSION_4)
     )

@@ -224,26 +224,25 @@ class NodeStatus(msgspec.Struct, frozen=True):
 class Monitoring(Protocol):
     """The monitoring data of all nodes.
 
-    Methods that query a specific node are blocking calls with a timeout. They return None if the
-    node runs a release without built-in monitoring, and raise DeviceError if the node does not
-    respond.
+    Methods that query a specific node are blocking calls with a timeout. They raise DeviceError if
+    the node does not respond.
     """
 
     def nodes(self) -> Sequence[str]:
         """Returns the names of all nodes, starting with this node. Does not block."""
         ...
 
-    def status(self, node: str) -> NodeStatus | None:
+    def status(self, node: str) -> NodeStatus:
         """Returns a node's most recent status."""
         ...
 
-    def samples(self, node: str, range_name: str) -> Sequence[Sample] | None:
+    def samples(self, node: str, range_name: str) -> Sequence[Sample]:
         """Returns a node's samples for a time range named in `RANGES`.
 
         The result may include samples from before the range.
         """
         ...
 
-    def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize] | None:
+    def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize]:
         """Returns a bucket's size history, as recorded by the given node."""
         ...

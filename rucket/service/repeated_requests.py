@@ -1,7 +1,7 @@
 """Turns a request for the value that a setting already has into a record of that request.
 
-See `rucket.state.access.repetitions`. Until the guarantees between regions are in force, nothing
-can be recorded, and a repetition is either written or dropped by the rules of earlier releases.
+See `rucket.state.access.repetitions`. A store that has not joined other regions records nothing. It
+writes or drops a repetition (`without_repeated_grants`).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from rucket.model.buckets.configurations import POLICY
 from rucket.model.entities import Entity
 from rucket.model.setting_requests import SettingRequest
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.state.access.repetitions import (
     is_same_policy,
     is_same_value,
@@ -41,7 +41,7 @@ def writes_to_commit(
     settings: ServiceSettings, snapshot: Snapshot, writes: Sequence[EntityWrite]
 ) -> tuple[EntityWrite, ...]:
     """Returns the writes of a request, in which records replace the repetitions."""
-    if not are_guarantees_in_force(snapshot, settings.other_regions):
+    if not has_joined_peers(snapshot, settings.other_regions):
         return without_repeated_grants(snapshot, writes)
     last_writes = {write.key: write for write in writes}.values()
     return tuple(_write_or_record(settings, snapshot, write) for write in last_writes)
@@ -86,7 +86,7 @@ def _record(settings: ServiceSettings, snapshot: Snapshot, setting: Setting) -> 
 async def record_repetitions(context: ServiceContext, *writes: EntityWrite) -> None:
     """Records writes that a request has skipped because they would change nothing here."""
     with context.index.snapshot() as snapshot:
-        if not are_guarantees_in_force(snapshot, context.settings.other_regions):
+        if not has_joined_peers(snapshot, context.settings.other_regions):
             return
         records = [
             _record(context.settings, snapshot, Setting.of_entity(write.key))
@@ -101,7 +101,7 @@ async def record_replacement(
 ) -> None:
     """Records that a request has asked for exactly the attachments that a holder has now."""
     with context.index.snapshot() as snapshot:
-        if not are_guarantees_in_force(snapshot, context.settings.other_regions):
+        if not has_joined_peers(snapshot, context.settings.other_regions):
             return
         records = []
         for kind in kinds:

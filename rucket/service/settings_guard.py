@@ -13,10 +13,9 @@ from rucket.ports.commits import Commits
 from rucket.service.identity.namesakes import find_namesakes, has_unrecorded_removal
 from rucket.service.key_evidence import is_sealing_key_disproved
 from rucket.service.kms_key_check import KmsKeyCheck
-from rucket.service.node_versions import await_startup_version
 from rucket.service.settings_standing import public_name, standing_of, unavailable_setting
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
     MergeEntities,
@@ -165,8 +164,6 @@ async def _await_key(context: ServiceContext, setting: str) -> Standing:
     def read(snapshot: Snapshot) -> Standing:
         return standing_of(context.settings, snapshot)
 
-    if context.index.read(cluster_version) == OLDEST_CLUSTER_VERSION:
-        await await_startup_version(context)  # The cluster is new, and not in a rolling upgrade.
     for _ in range(_POLLS_MAX):
         if setting in context.index.read(read).stored.in_force or not _stores_settings(context):
             break

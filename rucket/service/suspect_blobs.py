@@ -86,8 +86,6 @@ class SuspectQueue:
             OperatingError: The commit failed. The blobs stay queued.
         """
         blob_ids = sorted({self._queued.popleft() for _ in range(len(self._queued))})
-        if not blob_ids or not self._context.index.read(supports_refetch):
-            return
         for start in range(0, len(blob_ids), _NOTES_PER_COMMIT):
             batch = blob_ids[start : start + _NOTES_PER_COMMIT]
             try:

@@ -21,11 +21,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import msgspec
 
 from rucket.model.bucket_settings import BUCKET_SETTINGS
-from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.declared_limits import DECLARED_LIMITS
-from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.objects.imports import IMPORT
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.buckets.kept_keys import KEPT_KEY
@@ -161,9 +158,6 @@ def required_cluster_version(snapshot: Snapshot) -> int:
         for number, kind in KINDS.items()
         if snapshot.scan(Table.ENTITIES, kind_prefix(number), prefix_end(kind_prefix(number)), 1)
     ]
-    versions += [
-        BUCKET_SETTINGS[name].since_version
-        for name in (IMPORT, RATE_LIMITS, COMPRESSION, DECLARED_LIMITS)
-        if any(buckets_with(snapshot, name))
-    ]
+    if any(buckets_with(snapshot, DECLARED_LIMITS)):
+        versions.append(BUCKET_SETTINGS[DECLARED_LIMITS].since_version)
     return max(versions, default=0)

@@ -51,7 +51,6 @@ from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.limits.rate_limiter import RateLimiter
 from rucket.service.minority_reads import may_read_without_majority
-from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
 from rucket.service.open_readers import ReadAbortedError
 from rucket.service.overload.administrators import is_administrator
@@ -136,7 +135,6 @@ if TYPE_CHECKING:
 _DISCARDED_WHEN_SHEDDING_BYTES_MAX = 1024 * 1024
 _RETRY_AFTER_S = "1"
 _RETRY_AFTER_STATUS = 503
-_SERVICE_KEYS_PATH = b"/_admin/v1/service-keys"
 _ADMIN_PATHS_WITHOUT_QUORUM = PATHS_WITHOUT_QUORUM | {admin.CLUSTER_STATUS_PATH}
 _ADMIN_OPERATION = "Admin"
 _OPERATIONS_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IAM_OPERATIONS})
@@ -417,11 +415,8 @@ class S3Application:
         if exchange.is_for_website:
             return await self._serve_website(exchange, target)
         if is_for_admin:
-            if exchange.raw_path.startswith(_SERVICE_KEYS_PATH):
-                await await_startup_version(self._context)
             return await self._serve_admin_api(exchange, target)
         if target.bucket is None and is_iam_request(exchange):
-            await await_startup_version(self._context)
             return await self._serve_iam_api(exchange, target)
         return await self._serve_s3_operation(exchange, target)
 

@@ -130,14 +130,18 @@ def set_rates(
             "specify --read-requests, --write-requests, --read-bytes or --write-bytes"
         )
     path = subject.path()
-    _print_rates([_checked(common.connect().request("PUT", *path, body=limits), common)])
+    response = common.connect().request("PUT", *path, body=limits)
+    exit_if_json(response, common.output)
+    _print_rates([response])
 
 
 @rates.command("show")
 def show_rates(subject: Subject, common: CommonOptions) -> None:
     """Show the rate limits of a bucket, a user or an account."""
     path = subject.path()
-    _print_rates([_checked(common.connect().request("GET", *path), common)])
+    response = common.connect().request("GET", *path)
+    exit_if_json(response, common.output)
+    _print_rates([response])
 
 
 @rates.command("list")
@@ -194,13 +198,16 @@ def set_quota(
     """Set the quota of an account. A limit that you omit keeps its value."""
     limits = parse_quota(size, objects)
     response = common.connect().request("PUT", "accounts", account, "quota", body=limits)
-    _print_quotas([_checked(response, common)])
+    exit_if_json(response, common.output)
+    _print_quotas([response])
 
 
 @account_quotas.command("show")
 def show_quota(account: AccountArgument, common: CommonOptions) -> None:
     """Show the quota and the usage of an account."""
-    _print_quotas([_checked(common.connect().request("GET", "accounts", account, "quota"), common)])
+    response = common.connect().request("GET", "accounts", account, "quota")
+    exit_if_json(response, common.output)
+    _print_quotas([response])
 
 
 @account_quotas.command("list")
@@ -240,14 +247,16 @@ def set_compression(
     """Choose the compression of a bucket's new objects, instead of the server's default."""
     body = {"algorithm": algorithm.value, "compress_encrypted": encrypted}
     response = common.connect().request("PUT", "buckets", bucket, "compression", body=body)
-    _print_compression(_checked(response, common))
+    exit_if_json(response, common.output)
+    _print_compression(response)
 
 
 @compression.command("show")
 def show_compression(bucket: BucketArgument, common: CommonOptions) -> None:
     """Show the compression of a bucket's new objects."""
     response = common.connect().request("GET", "buckets", bucket, "compression")
-    _print_compression(_checked(response, common))
+    exit_if_json(response, common.output)
+    _print_compression(response)
 
 
 @compression.command("clear")
@@ -274,13 +283,3 @@ def _print_compression(view: dict[str, Any]) -> None:
             },
         }
     )
-
-
-def _checked(response: dict[str, Any], common: CommonOptions) -> dict[str, Any]:
-    """Warns about the regions that ignore the setting, and exits after printing JSON."""
-    for region in response["outdated_regions"]:
-        typer.echo(
-            f"Region {region} ignores this setting until its upgrade is finalized.", err=True
-        )
-    exit_if_json(response, common.output)
-    return response

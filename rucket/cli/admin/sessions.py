@@ -67,9 +67,3 @@ def revoke(
     response = common.connect().request("POST", "sessions", "revoke", body=selection)
     exit_if_json(response, common.output)
     typer.echo("The matching sessions have been revoked.")
-    if subject is not None and not response.get("is_subject_known"):
-        typer.echo(
-            "Until its upgrade is finalized, the server cannot confirm that any session matched "
-            f"{subject!r}. Compare the spelling with actor.session.origin in the audit log.",
-            err=True,
-        )

@@ -36,9 +36,8 @@ def build_notification_jobs(settings: Settings, job_ports: JobPorts) -> list[Job
     def deliver_to_undefined(target_id: str) -> NotificationDelivery:
         name, _, kind = target_id.partition(":")
         target = NotificationTarget(name, kind, frozenset({EVERYBODY}))
-        encode_for_aws = partial(encode, is_minio_format=False)
         ports = shared_ports()
-        destination = Destination(target, UndefinedSink(target_id), encode_for_aws, 1, ports.tasks)
+        destination = Destination(target, UndefinedSink(target_id), encode, 1, ports.tasks)
         return NotificationDelivery(
             destination, ports, gateway.settings, NotificationMetrics(target_id)
         )
@@ -53,14 +52,13 @@ def build_notification_jobs(settings: Settings, job_ports: JobPorts) -> list[Job
     )
     for target_settings in notifications.targets:
         is_minio = target_settings.format == "minio"
-        has_minio_events = is_minio and not notifications.legacy_minio_format
         destination = Destination(
             target_settings.target,
             resources.open_notification_sink(target_settings),
-            encode_for_minio if has_minio_events else partial(encode, is_minio_format=is_minio),
+            encode_for_minio if is_minio else encode,
             1 if target_settings.TYPE == "webhook" else _BROKER_BATCH_SIZE_MAX,
             resources.create_tasks(1, is_awaited=False),
-            has_minio_events,
+            is_minio,
             notifications.set_aside_bytes_max,
         )
         for_retries = replace(

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import HELD_KEYS_VERSION
-from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.versions.object_versions import find_version
 
@@ -62,7 +60,6 @@ class HeldKeys:
         return (
             deferred_count < DEFERRED_KEYS_MAX
             and context.clock.monotonic_s() - self._started_s >= PATIENCE_S
-            and context.index.read(cluster_version) >= HELD_KEYS_VERSION
         )
 
     async def must_defer(self, change: LoggedChange) -> bool:
@@ -82,7 +79,7 @@ class HeldKeys:
 
         def find(snapshot: Snapshot) -> int:
             found = find_version(snapshot, bucket_id, key, None)
-            if found is None or cluster_version(snapshot) < HELD_KEYS_VERSION:
+            if found is None:
                 return 0
             newest = found[0]
             has_returned = newest.hlc <= RETURNED.read(snapshot).version_hlc

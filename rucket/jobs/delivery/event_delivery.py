@@ -16,9 +16,7 @@ from rucket.jobs.delivery.delivery_loop import Delivery
 from rucket.jobs.delivery.log_follower import LogFollower, end_stream
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
-from rucket.model.feature_versions import EVENT_LOSSES_VERSION
 from rucket.ports.jobs import JobName
-from rucket.state.cluster_version import cluster_version
 from rucket.state.delivery.events import event_of
 from rucket.state.delivery.notification_streams import LAST_LOSS_MS
 
@@ -29,7 +27,6 @@ if TYPE_CHECKING:
     from rucket.observe.metrics.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
-    from rucket.state.commands import StreamNote
     from rucket.state.delivery.events import Event
 
 STREAM: Final = "events"
@@ -57,13 +54,7 @@ class EventSink(Protocol):
 
 def event_follower(ports: FollowerPorts) -> LogFollower:
     """Returns the follower of `STREAM`. It stores each loss, so that a later leader reports it."""
-
-    def loss_notes() -> tuple[StreamNote, ...]:
-        with ports.index.snapshot() as snapshot:
-            is_supported = cluster_version(snapshot) >= EVENT_LOSSES_VERSION
-        return (LAST_LOSS_MS.update(ports.clock.wall_ms()),) if is_supported else ()
-
-    return LogFollower(STREAM, ports, loss_notes)
+    return LogFollower(STREAM, ports, lambda: (LAST_LOSS_MS.update(ports.clock.wall_ms()),))
 
 
 class EventDelivery(Delivery["Event"]):

@@ -28,7 +28,6 @@ from rucket.jobs.delivery.log_follower import LogFollower
 from rucket.jobs.delivery.notification_probes import Probes, Unsent
 from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError, MessageRejectedError
-from rucket.model.feature_versions import NOTIFICATIONS_VERSION, SET_ASIDE_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.index import read_ahead
@@ -36,7 +35,6 @@ from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.target_users import is_listed_owner
 from rucket.service.commits import committed
 from rucket.service.notifications.set_aside import EVENTS_PER_COMMAND
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import SetEventsAside
 from rucket.state.delivery.notification_streams import LAST_LOSS_MS, STREAM_PREFIX
 from rucket.state.delivery.notifications import notifications_for, stored_form
@@ -117,7 +115,7 @@ class NotificationDelivery(Delivery[Unsent]):
         self._refusal_logged_s = -math.inf
         self._finished = (0, 0)  # The position of the last notification that needs no retry.
         self._batch_size = destination.batch_size_max
-        self._may_set_aside = False
+        self._may_set_aside = destination.set_aside_bytes_max > 0
         self._probes: Probes | None = None
         self._accepted_probes: set[tuple[int, int]] = set()
         self._newly_blocked: set[str] = set()  # The paths set aside since the batch was selected.
@@ -136,8 +134,9 @@ class NotificationDelivery(Delivery[Unsent]):
         )
 
     async def step(self) -> int:
-        """See `Delivery.step`. Does nothing until the cluster supports notifications."""
-        return await super().step() if await self._ports.tasks.run_blocking(self._poll) else 0
+        """See `Delivery.step`."""
+        await self._ports.tasks.run_blocking(self._report_last_loss)
+        return await super().step()
 
     def stand_by(self) -> None:
         """Resets the state while another node is responsible for delivery."""
@@ -146,19 +145,11 @@ class NotificationDelivery(Delivery[Unsent]):
         self._accepted_probes.clear()
         self._metrics.set_backlog(0, 0)
 
-    def _poll(self) -> bool:
-        """Returns whether the cluster supports notifications. This call blocks.
-
-        Also updates the metric that shows when notifications were last lost.
-        """
+    def _report_last_loss(self) -> None:
+        """Updates the metric that shows when notifications were last lost. This call blocks."""
         with self._ports.index.snapshot() as snapshot:
             loss_ms = LAST_LOSS_MS.read(snapshot, STREAM_PREFIX + self._id)
             self._metrics.set_last_loss(loss_ms / _MS_PER_S)
-            version = cluster_version(snapshot)
-        self._may_set_aside = (
-            version >= SET_ASIDE_VERSION and self._destination.set_aside_bytes_max > 0
-        )
-        return version >= NOTIFICATIONS_VERSION
 
     async def _idle(self) -> None:
         self._metrics.set_backlog(0, 0)

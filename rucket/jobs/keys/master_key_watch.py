@@ -14,13 +14,10 @@ import msgspec
 from rucket.jobs.keys.settings_declaration import SettingsDeclaration
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CommitUnknownError, MajorityLostError, OperatingError
-from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.tasks import next_change_poll
 from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
-from rucket.service.node_versions import await_startup_version
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeclareMasterKeys
 from rucket.state.keys.master_key_usage import key_usage
 from rucket.state.keys.master_keys import (
@@ -92,8 +89,6 @@ class MasterKeyWatch:
         error_reporter = RateLimitedErrorReporter("master keys", self._context.clock)
         while True:
             try:
-                if self._context.index.read(cluster_version) < MASTER_KEYS_VERSION:
-                    await await_startup_version(self._context)  # A new cluster is already ready.
                 await self.check()
                 if self._declaration.has_work:
                     await self._context.tasks.sleep(_TRIAL_PAUSE_S)
@@ -139,8 +134,7 @@ class MasterKeyWatch:
     def _unregistered_keys(self) -> list[bytes]:
         with self._context.index.snapshot() as snapshot:
             needed = needed_keys(snapshot)
-            is_supported = cluster_version(snapshot) >= MASTER_KEYS_VERSION
-            if is_supported and key_usage(snapshot).uncounted_from is not None:
+            if key_usage(snapshot).uncounted_from is not None:
                 needed.update(self._key_ids)
         return [each for each in self._key_ids if each in needed and each not in self._registered]
 
@@ -164,8 +158,6 @@ class MasterKeyWatch:
 
     async def _declare(self) -> None:
         context = self._context
-        if context.index.read(cluster_version) < MASTER_KEYS_VERSION:
-            return
         stored = context.index.read(master_keys)
         if context.cluster is None:
             if not self._key_ids and not stored.by_node and self._settings is None:
@@ -231,9 +223,7 @@ class MasterKeyWatch:
 
     def _log_phase(self, previous_names: str) -> None:
         index, first = self._context.index, self._key_ids[0]
-        if index.read(cluster_version) < MASTER_KEYS_VERSION:
-            phase = f"waiting for the upgrade to be finalized. Keep master key {previous_names}"
-        elif index.read(master_keys).active != first:
+        if index.read(master_keys).active != first:
             phase = f"waiting until master key {first.hex()} is the first key of every node"
         else:
             phase = (

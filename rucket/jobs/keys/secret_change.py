@@ -13,13 +13,11 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError, S3Error
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.ports.tasks import next_poll
 from rucket.service.admin.cluster_secrets import disagreement, secret_statuses
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.resealing import SUCCESSOR, find_stale_secrets, successors
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, ResealSecrets
 
 if TYPE_CHECKING:
@@ -79,7 +77,7 @@ class SecretChange:
         if index.read(authorization_epoch) == self._settled_epoch and self._is_recorded():
             return  # Every write of a secret advances the epoch.
         statuses = await secret_statuses(context, self._monitoring)
-        if disagreement(statuses) or index.read(cluster_version) < GUARANTEES_VERSION:
+        if disagreement(statuses):
             return
         if context.cluster is not None:
             await context.cluster.read_barrier()

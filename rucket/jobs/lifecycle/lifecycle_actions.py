@@ -2,7 +2,7 @@
 
 An action runs only if nothing holds it (`rucket.jobs.lifecycle.lifecycle_holds`), and only if the
 rules and the version are still as the pass saw them (`rucket.state.versions.expirations`). That
-check is repeated in the state machine, unless the cluster version is too old for it.
+check is repeated in the state machine.
 """
 
 from __future__ import annotations
@@ -14,9 +14,7 @@ from rucket.jobs.lifecycle.lifecycle_holds import BucketHolds, PlannedAction
 from rucket.model.buckets.compatibility import compatibility_of
 from rucket.model.buckets.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.model.errors import OperatingError, S3Error, StorageFullError
-from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
-from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX
 from rucket.service.commits import committed, new_commit_id
@@ -24,7 +22,6 @@ from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.content_moving import move_to_class
 from rucket.service.s3.kept_keys import keep_distinct
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
     DeleteCondition,
@@ -39,7 +36,6 @@ from rucket.state.versions.expirations import (
     rules_hold,
     version_holds,
 )
-from rucket.state.versions.revisions import revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -195,12 +191,10 @@ class BucketActions:
         """Returns the name of the action, or None if the action was not performed."""
         context, bucket = self._context, self._bucket
         rules = ExaminedRules(bucket.name, self._digest, confirmation.deadline_ms)
-        is_guarded = context.index.read(cluster_version) >= EXPIRATIONS_VERSION
 
         def is_still_due(snapshot: Snapshot) -> bool:
             return rules_hold(snapshot, rules, context.clock.wall_ms() << LOGICAL_BITS) and (
-                isinstance(due, DueAbort)
-                or (is_guarded and isinstance(due, DueExpiration))  # `apply` checks the version.
+                isinstance(due, DueAbort | DueExpiration)  # `apply` checks the version.
                 or version_holds(snapshot, bucket.bucket_id, due.key, due.examined)
             )
 
@@ -217,7 +211,7 @@ class BucketActions:
             await move_to_class(context, bucket, due.key, due.examined.name, due.storage_class)
             return "transitioned"
         upload = bucket.bucket_id, due.key, due.upload_id
-        abort = AbortMultipartUpload(new_commit_id(context), *upload, rules if is_guarded else None)
+        abort = AbortMultipartUpload(new_commit_id(context), *upload, rules)
         committed(await context.commits.commit(abort))
         return "upload_aborted"
 
@@ -228,8 +222,7 @@ class BucketActions:
         effect = self._effect(due)
         adds_marker = effect.adds_marker
 
-        def check(snapshot: Snapshot) -> tuple[int, bool, int]:
-            version = cluster_version(snapshot)
+        def check(snapshot: Snapshot) -> tuple[bool, int]:
             needs_id = adds_marker and marker_needs_id(
                 snapshot, bucket.bucket_id, due.key, bucket.versioning, metadata
             )
@@ -238,33 +231,21 @@ class BucketActions:
                 # Every later write that the absent region has not sent must outrank the marker.
                 earliest_hlc = earliest_marker_hlc(snapshot, bucket.name, due.key, metadata)
                 marker_hlc = min(marker_hlc, earliest_hlc)
-            return version, needs_id, marker_hlc
+            return needs_id, marker_hlc
 
-        version, needs_id, marker_hlc = await context.index.look_up(check)
-        expiration, condition = None, DeleteCondition()
-        if version >= EXPIRATIONS_VERSION:
-            expiration = Expiration(rules, due.examined, marker_hlc, needs_id)
-        elif needs_id:
-            detail = "a delete marker would replace an older version until the upgrade is finalized"
-            self.hold(HoldReason.UPGRADE_UNFINISHED, detail, due.key)
-            return None
-        elif version >= REVISIONS_VERSION:
-            condition = DeleteCondition(revision_condition(metadata))
-        elif adds_marker:
-            modified_s = modified_ms(metadata) // 1000
-            condition = DeleteCondition(metadata.etag, if_match_last_modified_s=modified_s)
+        needs_id, marker_hlc = await context.index.look_up(check)
         await keep_distinct(context, bucket, [due.key])
         command = DeleteObject(
             new_commit_id(context, is_replicated=not adds_marker),
             bucket.bucket_id,
             due.key,
-            condition,
+            DeleteCondition(),
             bucket.name,
             bucket.versioning,
             version=None if adds_marker else due.examined.name,
             requester_id=bucket.owner_id,
             asked_at_ms=0 if adds_marker else context.clock.wall_ms(),
-            expiration=expiration,
+            expiration=Expiration(rules, due.examined, marker_hlc, needs_id),
         )
         await caused_by(_EXPIRATION, self._commit(command))
         return "marker_removed" if effect.removes_last_marker else "expired"

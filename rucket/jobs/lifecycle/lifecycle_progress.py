@@ -13,10 +13,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.model.feature_versions import LIFECYCLE_PROGRESS_VERSION
 from rucket.model.records import Record
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream
 from rucket.state.notes import Note
 from rucket.state.rows import Codec
@@ -128,8 +126,7 @@ class PassProgress:
 
     async def _save(self) -> None:
         context, progress = self._context, self._current
-        version = context.index.read(cluster_version)
-        if progress != self._stored and version >= LIFECYCLE_PROGRESS_VERSION:
+        if progress != self._stored:
             note = _PROGRESS.deletion() if progress == _NONE else _PROGRESS.update(progress)
             command = NoteStream(new_commit_id(context), _PROGRESS.stream, None, (note,))
             try:

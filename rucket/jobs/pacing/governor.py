@@ -71,8 +71,8 @@ class ClientLatencies(Protocol):
         """Returns the names of all nodes, including this node. Does not block."""
         ...
 
-    def latencies(self, node: str) -> Sequence[int] | None:
-        """Returns a node's histogram since its start, or None if its release has none. Blocks.
+    def latencies(self, node: str) -> Sequence[int]:
+        """Returns a node's histogram since its start. Blocks.
 
         Raises:
             DeviceError: The node does not respond.
@@ -98,7 +98,6 @@ class Governor:
         self._wakeup: Promise[None] | None = None
         self._used_s = self._requested_s = self._paused_until_s = float("-inf")
         self._totals: dict[str, Sequence[int]] = {}
-        self._has_older_nodes = False
         self._baseline = [0.0] * BUCKET_COUNT
         self._baseline_period: int | None = None
         self._window = [0] * BUCKET_COUNT
@@ -159,8 +158,7 @@ class Governor:
         return any(baseline) and slow_count > max((1 - quantile) * sum(window), _TOLERATED_OUTLIERS)
 
     def _set_intensity(self, intensity: float) -> None:
-        highest = 1 if self._has_older_nodes else self.intensity_max
-        self._intensity = max(INTENSITY_MIN, min(intensity, highest))
+        self._intensity = max(INTENSITY_MIN, min(intensity, self.intensity_max))
         self._window, self._window_started_s = [0] * BUCKET_COUNT, self._clock.monotonic_s()
 
     async def _measure_baseline(self, period: int) -> None:
@@ -180,14 +178,13 @@ class Governor:
 
     async def _poll(self) -> list[int]:
         """Returns the histogram of the requests that all nodes finished since the previous poll."""
-        previous, self._totals, self._has_older_nodes = self._totals, {}, False
+        previous, self._totals = self._totals, {}
         counts = [0] * BUCKET_COUNT
 
         async def poll_node(node: str) -> None:
             with suppress(DeviceError):
                 totals = await self._tasks.run_blocking(self._clients.latencies, node)
-                if totals is None or len(totals) != BUCKET_COUNT:
-                    self._has_older_nodes = True
+                if len(totals) != BUCKET_COUNT:
                     return
                 self._totals[node] = totals
                 for bucket, before in enumerate(previous.get(node, ())):

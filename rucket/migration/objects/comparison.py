@@ -138,8 +138,6 @@ class BucketComparison:
             warn_about_copies(self._source, job.options, report)
         except OperatingError as error:
             report.error = str(error)
-            if "import into this bucket is" in report.error:
-                report.error += " Adding versions needs cluster version 7, so finish the upgrade"
         return report
 
     async def _load_state(self) -> None:

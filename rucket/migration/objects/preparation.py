@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from rucket.migration.objects.target import TargetBucket
 
 _IMPORT_ACTION: Final = "admin:ImportObjects"
-_MALFORMED: Final = "The import request is malformed"
 
 
 async def begin_pass(
@@ -63,7 +62,7 @@ async def begin_pass(
         return exists
     if not exists:
         await target.create(has_locks=needs_locks)
-    await _begin(target, identity, modes)
+    await target.control(ImportControl("begin", identity, modes=modes))
     return True
 
 
@@ -136,21 +135,3 @@ def _describe(modes: BucketModes, report: BucketReport) -> None:
             f"{subject} strips leading slashes from keys, as MinIO does. To prevent this, pass "
             "--keep-slashes in the first pass"
         )
-
-
-async def _begin(target: TargetBucket, identity: str, modes: BucketModes | None) -> None:
-    """The import begins only after the bucket has its modes, so the next pass repeats a failure."""
-    try:
-        await target.control(ImportControl("begin", identity, modes=modes))
-    except RejectedError as error:
-        if modes is None or _MALFORMED not in str(error):
-            raise
-        # An older server sets the modes only through its admin API.
-        try:
-            await target.set_modes(modes)
-        except RejectedError as refusal:
-            raise OperatingError(
-                f"cannot set how the bucket treats ACLs and keys: {refusal}. Upgrade the server, "
-                "or run the first pass with the root user's key"
-            ) from refusal
-        await target.control(ImportControl("begin", identity))

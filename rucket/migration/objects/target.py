@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rucket.migration.objects.changed_pages import ChangedPages, KeyRange
     from rucket.migration.objects.connection import S3Connection
-    from rucket.model.objects.imports import BucketModes, Change, PutVersion, StoredVersion
+    from rucket.model.objects.imports import Change, PutVersion, StoredVersion
     from rucket.ports.http_peer import PeerResponse
 
 T = TypeVar("T")
@@ -81,21 +81,6 @@ class TargetBucket:
         except RejectedError as error:
             if error.code != "BucketAlreadyOwnedByYou":  # The first response may have been lost.
                 raise
-
-    async def set_modes(self, modes: BucketModes) -> None:
-        """Sets how the bucket treats ACLs, leading slashes and idle uploads, by admin API."""
-        path, headers = f"_admin/v1/buckets/{self.name}", {"content-type": "application/json"}
-        if not modes.is_new and await self.has_setting("ownershipControls", b"<Rule>"):
-            return
-        wanted = {
-            "strip_leading_slashes": modes.strips_slashes,
-            "expire_uploads": modes.expires_uploads,
-        }
-        if change := {name: True for name, is_on in wanted.items() if is_on}:
-            body = msgspec.json.encode(change)
-            await self.connection.call("PATCH", f"{path}/compatibility", {}, headers, body)
-        if modes.ignores_acls:
-            await self.connection.call("POST", f"{path}/ignore-acls", {})
 
     async def has_setting(self, name: str, text: bytes) -> bool:
         """Returns whether a subresource such as ``versioning`` exists and contains a string."""
@@ -200,7 +185,7 @@ class TargetBucket:
         except (msgspec.DecodeError, UnicodeError) as error:
             raise OperatingError(
                 f"{self.connection.url} does not support object imports. Check that --endpoint "
-                "is a server of Rucket 0.3.0 or later"
+                "is a Rucket server"
             ) from error
 
 

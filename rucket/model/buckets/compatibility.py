@@ -14,7 +14,6 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
     find_configuration,
 )
-from rucket.model.feature_versions import COMPATIBILITY_VERSION
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -49,8 +48,8 @@ def compatibility_of(bucket: BucketInfo) -> BucketCompatibility:
     return find_configuration(bucket, COMPATIBILITY, BucketCompatibility) or LIKE_S3
 
 
-def compatibility_documents(wanted: BucketCompatibility, cluster_version: int) -> dict[str, bytes]:
-    """Returns the configurations that give a new bucket these behaviors, if all nodes have them."""
-    if wanted == LIKE_S3 or cluster_version < COMPATIBILITY_VERSION:
+def compatibility_documents(wanted: BucketCompatibility) -> dict[str, bytes]:
+    """Returns the configurations that give a new bucket these behaviors."""
+    if wanted == LIKE_S3:
         return {}
     return {COMPATIBILITY: encode_configuration(wanted)}

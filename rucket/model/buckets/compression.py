@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from rucket.model.buckets.configurations import Configuration, find_configuration
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.feature_versions import COMPRESSION_VERSION
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -79,11 +78,8 @@ def should_compress(
     content_type: str,
     *,
     is_encrypted: bool,
-    cluster_version: int,
 ) -> bool:
     """Returns whether the data of a new object is to be compressed."""
-    if cluster_version < COMPRESSION_VERSION:
-        return False
     chosen = compression_of(bucket)
     if chosen is not None:
         return chosen.algorithm == "zstd" and (chosen.compress_encrypted or not is_encrypted)

@@ -31,7 +31,6 @@ class HoldReason(enum.StrEnum):
     BACKUP_RUNNING = "backup-running"
     READS_OPEN = "reads-open"
     INDEX_DAMAGED = "index-damaged"
-    UPGRADE_UNFINISHED = "upgrade-unfinished"
     RESTORE_UNFINISHED = "restore-unfinished"
     IMPORT_UNFINISHED = "import-unfinished"
     REGIONS_UNCONFIGURED = "regions-unconfigured"
@@ -62,7 +61,6 @@ _COMMANDS: Final = {
     HoldReason.BACKUP_RUNNING: "rucket admin job list",
     HoldReason.READS_OPEN: "rucket cluster status",
     HoldReason.INDEX_DAMAGED: "rucket verify",
-    HoldReason.UPGRADE_UNFINISHED: "rucket cluster finish-upgrade",
     HoldReason.RESTORE_UNFINISHED: "rucket restore",
     HoldReason.IMPORT_UNFINISHED: "rucket import status",
     HoldReason.REGIONS_UNCONFIGURED: "rucket geo join",

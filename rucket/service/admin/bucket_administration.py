@@ -14,10 +14,6 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
 )
 from rucket.model.errors import InvalidRequest
-from rucket.model.feature_versions import (
-    BUCKET_TRANSFER_VERSION,
-    IGNORED_ACLS_VERSION,
-)
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.authorization.acl_modes import (
@@ -31,7 +27,6 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.membership.rejoining import refuse_until_rejoined
 from rucket.service.identity.user_administration import get_user
 from rucket.service.identity.users import user_name_of
-from rucket.service.node_versions import require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.commands import GiveBucket
@@ -100,7 +95,7 @@ async def transfer_bucket(context: ServiceContext, name: str, user_name: str) ->
 
     Raises:
         NoSuchBucket, NoSuchUser: The bucket or the user does not exist.
-        InvalidRequest: Multi-region replication is enabled, or the cluster version is too old.
+        InvalidRequest: Multi-region replication is enabled.
     """
     if context.settings.other_regions:
         raise InvalidRequest(
@@ -111,7 +106,6 @@ async def transfer_bucket(context: ServiceContext, name: str, user_name: str) ->
     owner_id = get_user(context, user_name).canonical_id
     with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
-        require_version(snapshot, BUCKET_TRANSFER_VERSION)
     ownership = OwnershipControls(rule=(OwnershipRule(object_ownership="BucketOwnerEnforced"),))
     command = GiveBucket(
         new_commit_id(context),
@@ -133,13 +127,11 @@ async def ignore_acls(context: ServiceContext, name: str) -> BucketView:
 
     Raises:
         NoSuchBucket: The bucket does not exist.
-        InvalidRequest: The cluster version is too old.
     """
 
     async def store() -> None:
         with context.index.snapshot() as snapshot:
             bucket = existing_bucket(snapshot, name)
-            require_version(snapshot, IGNORED_ACLS_VERSION)
         await put_configuration(context, bucket, OWNERSHIP, encode_configuration(ACLS_IGNORED))
 
     await retry_if_overtaken(store)
@@ -154,6 +146,5 @@ async def set_compatibility(
 
     Raises:
         NoSuchBucket: The bucket has been deleted.
-        InvalidRequest: The cluster version is too old.
     """
     await put_configuration(context, bucket, COMPATIBILITY, encode_configuration(behaviors))

@@ -55,7 +55,7 @@ class Reencoding(msgspec.Struct, frozen=True):
 
 async def usable_capacity(
     context: GatewayContext,
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
     cluster_map: ClusterMap | None = None,
 ) -> UsableCapacity | None:
     """Returns the usable capacity, or None on a single server or if a node has not reported.
@@ -69,7 +69,7 @@ async def usable_capacity(
     disks = {
         name: working_disks(status)
         for name, status in statuses.items()
-        if status is not None and is_fresh(status) and status.devices
+        if is_fresh(status) and status.devices
     }
     free_bytes = {
         name: [sum(it.free_bytes for it in disk) for disk in found] for name, found in disks.items()

@@ -19,7 +19,6 @@ from rucket.model.errors import (
     OperatingError,
     RegionNeedsNode,
 )
-from rucket.model.feature_versions import ABSENCE_VERSION
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
 from rucket.ports.index import Table
@@ -28,7 +27,6 @@ from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.service.admin.upgrades import upgrade_of
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.node_versions import require_version
 from rucket.service.rejection_messages import client_message
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, PauseMoving
@@ -404,7 +402,6 @@ async def announce_maintenance(context: GatewayContext, name: str, duration_s: f
 
     Raises:
         InvalidArgument: The duration is out of range.
-        InvalidRequest: The cluster version does not support maintenance.
         NoSuchNode: The node does not exist.
     """
     cluster_of(context)
@@ -415,8 +412,6 @@ async def announce_maintenance(context: GatewayContext, name: str, duration_s: f
         )
     if name not in _current_nodes(context):
         raise NoSuchNode
-    with context.index.snapshot() as snapshot:
-        require_version(snapshot, ABSENCE_VERSION)
     until_ms = context.clock.wall_ms() + round(duration_s * 1000) if duration_s else 0
     command = ChangeClusterNode(new_commit_id(context), name, maintenance_until_ms=until_ms)
     committed(await context.commits.commit(command))

@@ -109,7 +109,7 @@ async def _obstacle(context: ServiceContext, statuses: Mapping[str, NodeStatus |
     if stale.resealed:
         return f"{len(stale.resealed):,} stored keys to be encrypted with the first secret"
     if any(noted.get(each) != first for each in others):
-        return "the cluster to record its first secret. Finalize any upgrade"
+        return "the cluster to record its first secret"
     if behind := [name for name, each in known.items() if each.needs_other_secrets]:
         return f"{', '.join(behind)} to release the other secrets"
     return ""

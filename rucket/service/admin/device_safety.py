@@ -63,7 +63,7 @@ async def check_targets(context: GatewayContext, targets: Collection[str], check
     )
 
 
-def resolve_targets(targets: Collection[str], statuses: Mapping[str, NodeStatus | None]) -> Outage:
+def resolve_targets(targets: Collection[str], statuses: Mapping[str, NodeStatus]) -> Outage:
     """Returns the nodes and disks that the targets stand for.
 
     Raises:

@@ -57,7 +57,7 @@ async def cluster_view(context: ServiceContext) -> ClusterView | None:
 
 async def node_statuses(
     context: ServiceContext, monitoring: Monitoring | None
-) -> dict[str, NodeStatus | None]:
+) -> dict[str, NodeStatus]:
     """Returns the status of each node that responds."""
     if monitoring is None:
         return {}
@@ -65,7 +65,7 @@ async def node_statuses(
 
 
 async def current_tolerance(
-    context: GatewayContext, statuses: Mapping[str, NodeStatus | None] | None = None
+    context: GatewayContext, statuses: Mapping[str, NodeStatus] | None = None
 ) -> Tolerance | None:
     """Returns what the cluster can lose now, or None on a single server or if that is unknown."""
     view = None if context.monitoring is None else await cluster_view(context)
@@ -80,12 +80,12 @@ async def current_tolerance(
     return msgspec.structs.replace(assured, is_one_machine=context.settings.is_one_machine)
 
 
-def _lacks_separate_disks(machine: MachineView, statuses: Mapping[str, NodeStatus | None]) -> bool:
+def _lacks_separate_disks(machine: MachineView, statuses: Mapping[str, NodeStatus]) -> bool:
     """Returns whether two nodes of a machine have data on one disk, which placement cannot see.
 
     The devices of a converted server belong to the first node until they have been drained.
     """
-    devices = (device for each in statuses.values() if each is not None for device in each.devices)
+    devices = (device for each in statuses.values() for device in each.devices)
     is_shared = any(each.state is DiskStatus.SHARED for each in machine.disks)
     return is_shared or any(each.state == "draining" for each in devices)
 
@@ -94,7 +94,7 @@ async def tolerance_bounds(
     context: ServiceContext,
     preferred: Profile | None,
     view: ClusterView,
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
 ) -> ToleranceBounds:
     """Computes the tolerance from the statuses of the nodes that have responded."""
     with context.index.snapshot() as snapshot:
@@ -105,7 +105,7 @@ async def tolerance_bounds(
     layouts = set(new_layouts(cluster_map, preferred))
     assured, after_repair = {}, {}
     for name, status in statuses.items():
-        if status is None or not is_fresh(status):
+        if not is_fresh(status):
             assured[name], after_repair[name] = _UNKNOWN, NodeCondition()
             continue
         gaps = status.gaps

@@ -43,7 +43,7 @@ class History(msgspec.Struct, frozen=True):
 
     Attributes:
         nodes: The nodes whose figures are included.
-        missing_nodes: The nodes that did not respond, or that run an older release.
+        missing_nodes: The nodes that did not respond.
         times: The start of each step, in Unix seconds.
         series: One value for each step, or None if there is no measurement.
     """
@@ -87,8 +87,7 @@ async def get_history(context: GatewayContext, range_name: str, node: str = "") 
             f"There is no node named {node!r}. Available nodes: {', '.join(sorted(names))}."
         )
     names = [node] if node else names
-    responses = await query_nodes(context, names, lambda name: monitoring.samples(name, range_name))
-    recorded = {name: each for name, each in responses.items() if each is not None}
+    recorded = await query_nodes(context, names, lambda name: monitoring.samples(name, range_name))
     last_s = (context.clock.wall_ms() // _MS_PER_S - _RECORDING_DELAY_S) // step_s * step_s
     times = list(range(last_s - span_s + step_s, last_s + 1, step_s))
     steps: dict[int, dict[str, Sample]] = defaultdict(dict)
@@ -151,7 +150,7 @@ async def get_bucket_history(
     )
     now_s = context.clock.wall_ms() // _MS_PER_S
     created_s = physical_ms_of(bucket.created_hlc) // _MS_PER_S
-    sizes = [each for found in responses.values() for each in found or ()]
+    sizes = [each for found in responses.values() for each in found]
     sizes = sorted((each for each in sizes if each.time_s >= created_s), key=_time_of)
     times = list(range((now_s - span_s) // step_s * step_s + step_s, now_s, step_s))
     points: list[BucketSize | None] = []

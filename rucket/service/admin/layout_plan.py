@@ -12,7 +12,6 @@ from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import ClusterMap, FragmentsPer
 from rucket.cluster.tolerance import NodeCondition, Tolerance, new_layouts, tolerance
 from rucket.model.errors import InvalidArgument
-from rucket.model.feature_versions import SLOTS_VERSION
 from rucket.model.identifiers.slot_ids import layout_of
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
@@ -24,7 +23,6 @@ from rucket.service.admin.capacity import (
 )
 from rucket.service.admin.cluster_administration import cluster_of
 from rucket.service.admin.failure_tolerance import node_statuses, shares_metadata_disk
-from rucket.state.cluster_version import cluster_version
 from rucket.state.inspection.stored_extents import EXTENT_TABLES, read_extents
 from rucket.state.job_controls import read_job_controls
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
@@ -101,7 +99,7 @@ async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
     statuses = await node_statuses(context, context.monitoring)
     with context.index.snapshot() as snapshot:
         before = read_cluster_map(snapshot, include_out=True)
-        declared, version = agreed_placement(snapshot).by_node, cluster_version(snapshot)
+        declared = agreed_placement(snapshot).by_node
     units = {name: _unit(is_per_disk=each.is_per_disk) for name, each in declared.items()}
     current = _unit(is_per_disk=before.policy.is_per_disk)
     changed = (units[it.name] for it in before.nodes if units.get(it.name, current) != current)
@@ -110,7 +108,7 @@ async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
     unreported = {
         it.name: statuses.get(it.name)
         for it in before.nodes
-        if version < SLOTS_VERSION or (it.disk_count == 1 and it.name not in declared)
+        if it.disk_count == 1 and it.name not in declared
     }
     after = _map_for(before, unit, unreported)
     voters = [each.name for each in (await cluster.view()).voters]
@@ -136,8 +134,8 @@ async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
     )
     return msgspec.structs.replace(
         plan,
-        warnings=tuple(_warnings(plan, version)),
-        next_step=_next_step(context, plan, version, statuses),
+        warnings=tuple(_warnings(plan)),
+        next_step=_next_step(context, plan, statuses),
     )
 
 
@@ -185,7 +183,7 @@ async def _layout_view(
     context: GatewayContext,
     cluster_map: ClusterMap,
     voters: Sequence[str],
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
 ) -> LayoutView:
     layouts = new_layouts(cluster_map, context.fragments)
     layout = next(iter(layouts), None)
@@ -220,12 +218,8 @@ async def _large_bytes_by_layout(context: GatewayContext) -> Counter[StripeLayou
     return sizes
 
 
-def _warnings(plan: LayoutPlan, version: int) -> list[str]:
+def _warnings(plan: LayoutPlan) -> list[str]:
     before, after, warnings = plan.before, plan.after, []
-    if after.fragments_per == FragmentsPer.DISK and version < SLOTS_VERSION:
-        warnings.append(
-            f"The cluster version is {version}, but this layout needs version {SLOTS_VERSION}."
-        )
     if after.usable is None:
         warnings.append("Some nodes have not reported their disks, so the free space is unknown.")
     elif plan.stored_change_bytes > after.usable.free_bytes * after.overhead:
@@ -251,15 +245,12 @@ def _warnings(plan: LayoutPlan, version: int) -> list[str]:
 def _next_step(
     context: GatewayContext,
     plan: LayoutPlan,
-    version: int,
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
 ) -> str:
     unit = plan.after.fragments_per
     is_active = plan.before.fragments_per == unit
     if context.settings.is_one_machine and not is_active:
         return "None. The number of disks in `machine.disks` determines the layout of this machine."
-    if not is_active and version < SLOTS_VERSION:
-        return "Upgrade all nodes, and then run `rucket cluster finish-upgrade`."
     if names := [
         it.name for it in plan.nodes if (it.fragments_per or plan.before.fragments_per) != unit
     ]:
@@ -281,9 +272,7 @@ def _next_step(
     )
 
 
-def _obstacle(
-    context: GatewayContext, plan: LayoutPlan, statuses: Mapping[str, NodeStatus | None]
-) -> str:
+def _obstacle(context: GatewayContext, plan: LayoutPlan, statuses: Mapping[str, NodeStatus]) -> str:
     """Returns the step that lets a stalled conversion continue, or an empty string."""
     with context.index.snapshot() as snapshot:
         is_job_paused = JobName.RE_ENCODING in read_job_controls(snapshot).paused

@@ -12,16 +12,13 @@ from rucket.model.buckets.quotas import LIMIT_MAX, BucketQuota
 from rucket.model.buckets.rate_limits import RATE_LIMITS, RateLimits, rate_limits_of
 from rucket.model.entities import EntityWrite
 from rucket.model.errors import InvalidArgument, InvalidRequest, NoSuchUser
-from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.model.invalid_field import InvalidField
 from rucket.ports.index import Table
 from rucket.service.admin.quotas import count_account_uploads
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.users import account_id_of, derived_account_id, user_name_of
-from rucket.service.node_versions import await_startup_version, require_version
-from rucket.service.region_support import regions_behind
 from rucket.service.s3.buckets import delete_configuration, existing_bucket, put_configuration
-from rucket.service.s3.setting_rules import require_support, retry_if_overtaken
+from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.quotas import account_usage
 from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix, stored_value
@@ -122,12 +119,6 @@ def find_holder(settings: ServiceSettings, snapshot: Snapshot, scope: Scope, nam
     return Holder(user.canonical_id, user.name)
 
 
-def outdated_regions(context: ServiceContext) -> list[str]:
-    """Returns the regions that obey limits and compression choices only after their upgrade."""
-    with context.index.snapshot() as snapshot:
-        return regions_behind(snapshot, context.settings.other_regions, TENANT_LIMITS_VERSION)
-
-
 # --- Rate limits
 def get_rate_limits(context: ServiceContext, scope: Scope, name: str) -> RateLimitsView:
     """Returns the rate limits of a bucket, a user or an account.
@@ -150,7 +141,7 @@ async def change_rate_limits(
     Raises:
         NoSuchBucket, NoSuchUser: The bucket, user or account does not exist.
         InvalidArgument: A rate is out of range.
-        InvalidRequest: The upgrade has not been finalized, or declared limits would be removed.
+        InvalidRequest: Declared limits would be removed.
         InvalidBucketState: The declared limits of a bucket would be removed.
     """
 
@@ -218,7 +209,7 @@ async def change_account_quota(
     Raises:
         NoSuchUser: The account does not exist.
         InvalidArgument: A limit is negative or too large.
-        InvalidRequest: The upgrade has not been finalized, or a declared quota would be removed.
+        InvalidRequest: A declared quota would be removed.
     """
     for field, limit in changes.items():
         if limit is not None and not 0 <= limit <= LIMIT_MAX:
@@ -262,7 +253,6 @@ async def change_document(
     async def attempt() -> None:
         bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
         document = changed(bucket)
-        await require_support(context, [name])
         if document is None:
             await delete_configuration(context, bucket, name)
         else:
@@ -281,11 +271,8 @@ async def put_attribute(
     """Stores or removes one of the `LIMIT_KINDS`.
 
     Raises:
-        InvalidRequest: The upgrade has not been finalized.
         OperationAborted: The stored value differs from `replaced`, which is None for no value.
     """
-    await await_startup_version(context)
-    context.index.read(lambda snapshot: require_version(snapshot, kind.since_version))
     seen = EntityWrite(kind.key(user_id), replaced)
     await commit_writes(context, kind.write(user_id, value), seen=(seen,))
 

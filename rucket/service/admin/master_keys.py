@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import cluster_version
 from rucket.state.keys.master_key_usage import key_usage
 from rucket.state.keys.master_keys import STANDALONE, KeyState, key_state, master_keys, needed_keys
 from rucket.state.rows import cluster_nodes
@@ -98,8 +96,6 @@ def _state_on_this_node(context: ServiceContext, snapshot: Snapshot, key_id: byt
 
 
 def _obstacle(snapshot: Snapshot, peers: Collection[str]) -> str:
-    if cluster_version(snapshot) < MASTER_KEYS_VERSION:
-        return "the upgrade to be finalized"
     keys = master_keys(snapshot)
     removed = {each.name for each in cluster_nodes(snapshot) if each.state is NodeState.GONE}
     if undeclared := sorted(set(peers or [STANDALONE]) - removed - keys.by_node.keys()):

@@ -194,11 +194,9 @@ async def get_overview(context: GatewayContext) -> Overview:
     )
 
 
-def _disks_of(
-    machine: MachineView, statuses: Mapping[str, NodeStatus | None]
-) -> tuple[MachineDisk, ...]:
+def _disks_of(machine: MachineView, statuses: Mapping[str, NodeStatus]) -> tuple[MachineDisk, ...]:
     """Returns the disks, including what the nodes know about an unfinished conversion."""
-    devices = (device for each in statuses.values() if each is not None for device in each.devices)
+    devices = (device for each in statuses.values() for device in each.devices)
     if not (machine.is_converting or any(each.state == "draining" for each in devices)):
         return machine.disks
     return tuple(
@@ -230,15 +228,13 @@ def _has_quorum(view: ClusterView) -> bool:
 
 def _state_of(
     name: str,
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
     member: MemberView | None,
     problems: Sequence[Problem],
 ) -> tuple[State, str]:
     if name not in statuses:
         return State.UNREACHABLE, "The node is not responding."
     status = statuses[name]
-    if status is None:
-        return State.UNKNOWN, "The node runs an older release, which does not report its status."
     if not is_fresh(status):
         return State.UNKNOWN, "The node responds, but has no recent status."
     return _reported_state(name, status, member, problems)

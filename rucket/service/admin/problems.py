@@ -49,7 +49,7 @@ def is_fresh(status: NodeStatus) -> bool:
 
 def combine_problems(
     nodes: Sequence[str],
-    statuses: Mapping[str, NodeStatus | None],
+    statuses: Mapping[str, NodeStatus],
     rows: Sequence[ClusterNode] = (),
 ) -> tuple[Problem, ...]:
     """Returns each problem once. Confirmed problems come first, with the critical ones on top.
@@ -58,7 +58,7 @@ def combine_problems(
         statuses: The reported statuses, by node name. Nodes that did not respond are omitted.
         rows: The rows of the cluster's current nodes.
     """
-    fresh = [each for each in statuses.values() if each is not None and is_fresh(each)]
+    fresh = [each for each in statuses.values() if is_fresh(each)]
     reported = [problem for status in fresh for problem in status.problems]
     if sum(each.name == LEADER_MISSING for each in reported) < len(fresh):
         reported = [each for each in reported if each.name != LEADER_MISSING]
@@ -70,7 +70,7 @@ def combine_problems(
             reported = [each for each in reported if each not in same]
             since_ms = min((each.since_ms for each in same if each.since_ms), default=None)
             reported.append(_node_down(node, since_ms))
-        elif (status := statuses[node]) is not None and not is_fresh(status):
+        elif not is_fresh(status := statuses[node]):
             reported.append(_no_status(node, status))
     reported += _root_key_problems(statuses)
     reported += map(_number_problem, number_conflicts(rows))
@@ -88,12 +88,12 @@ def combine_problems(
     return tuple(unique.values())
 
 
-def _root_key_problems(statuses: Mapping[str, NodeStatus | None]) -> list[Problem]:
+def _root_key_problems(statuses: Mapping[str, NodeStatus]) -> list[Problem]:
     """Reports different root keys. The problem is unconfirmed during a rolling restart."""
     known = {
         name: status
         for name, status in sorted(statuses.items())
-        if status is not None and is_fresh(status) and status.root_key_checksum
+        if is_fresh(status) and status.root_key_checksum
     }
     groups: dict[bytes, list[str]] = {}
     for name, status in known.items():

@@ -110,7 +110,6 @@ async def set_quota(
     Raises:
         NoSuchBucket: The bucket does not exist.
         InvalidArgument: A limit is negative or too large.
-        InvalidRequest: The cluster version does not support quotas.
     """
     for name, limit in (("max_bytes", max_bytes), ("max_objects", max_objects)):
         if isinstance(limit, int) and not 0 <= limit <= LIMIT_MAX:

@@ -36,7 +36,7 @@ async def reached_limits(context: GatewayContext) -> ReachedLimits:
     statuses = await query_nodes(context, nodes, monitoring.status)
     totals: dict[tuple[str, str, str], ReachedLimit] = {}
     for status in statuses.values():
-        for each in () if status is None else status.reached_limits:
+        for each in status.reached_limits:
             key = each.scope, each.name, each.limit
             total = totals.get(key) or ReachedLimit(*key)
             totals[key] = ReachedLimit(

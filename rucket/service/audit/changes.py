@@ -10,10 +10,8 @@ import msgspec
 from typing_extensions import override
 
 from rucket.model.encoding.json_lines import encode_line
-from rucket.model.feature_versions import AUDIT_VERSION
 from rucket.ports.commits import Commits
 from rucket.state import commands
-from rucket.state.cluster_version import cluster_version
 from rucket.state.command_properties import properties_of
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT
@@ -27,7 +25,6 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
     from rucket.model.records import Record
     from rucket.policy.requester import Requester
-    from rucket.ports.index import IndexReader
 
 
 class AuditedRequest(Protocol):
@@ -99,7 +96,6 @@ class AuditedCommits(Commits):
     def __init__(
         self,
         commits: Commits,
-        index: IndexReader,
         sinks: tuple[str, ...],
         region: str = "",
         node_id: str = "",
@@ -107,15 +103,12 @@ class AuditedCommits(Commits):
         self._region = region
         self._node_id = node_id
         self._commits = commits
-        self._index = index
         self._sinks = sinks
 
     @override
     def commit(self, command: Record) -> Coroutine[Any, Any, Record]:
         request = AUDITED_REQUEST.get()
         if not _is_change(command) or (request is None and _is_housekeeping(command)):
-            return self._commits.commit(command)
-        if self._index.read(cluster_version) < AUDIT_VERSION:
             return self._commits.commit(command)
         fields = msgspec.structs.asdict(command)
         record = {

@@ -20,7 +20,6 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
     find_configuration,
 )
-from rucket.model.feature_versions import IGNORED_ACLS_VERSION
 from rucket.policy.access_control_list import stored_acl
 from rucket.policy.bucket_policy import read_policy
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
@@ -49,15 +48,9 @@ def acl_mode(bucket: BucketInfo) -> AclMode:
     return "ignored" if ignores_acls(bucket) else "disabled"
 
 
-def with_acls_ignored(configurations: dict[str, bytes], cluster_version: int) -> dict[str, bytes]:
-    """Returns the configurations of a new bucket, changed so that the bucket ignores ACLs.
-
-    Before `IGNORED_ACLS_VERSION`, only public ACLs are ignored, which every release can do.
-    """
-    if cluster_version >= IGNORED_ACLS_VERSION:
-        return {**configurations, OWNERSHIP: encode_configuration(ACLS_IGNORED)}
-    block = PublicAccessBlock(ignore_public_acls=True)
-    return {PUBLIC_ACCESS_BLOCK: encode_configuration(block), **configurations}
+def with_acls_ignored(configurations: dict[str, bytes]) -> dict[str, bytes]:
+    """Returns the configurations of a new bucket, changed so that the bucket ignores ACLs."""
+    return {**configurations, OWNERSHIP: encode_configuration(ACLS_IGNORED)}
 
 
 def applies_public_acls(bucket: BucketInfo) -> bool:

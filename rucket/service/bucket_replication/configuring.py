@@ -8,14 +8,12 @@ from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import encode_configuration, find_configuration
 from rucket.model.buckets.replication import REPLICATION, RuleSpan, StoredReplication
-from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
 from rucket.service.bucket_replication.notes import PendingComparison, new_comparison, stream_name
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.commits import new_commit_id, store_notes
 from rucket.service.s3 import buckets
-from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_position
 
@@ -47,8 +45,6 @@ async def put_rules(
     with context.index.snapshot() as snapshot:
         now = StreamPosition(*applied_position(snapshot))
         replicated_hlcs = replication_watermarks(snapshot)
-        if cluster_version(snapshot) < DELEGATION_VERSION:
-            delegation = None
     previous = find_configuration(bucket, REPLICATION, StoredReplication)
     stored = StoredReplication(
         configuration.role, _spans(previous, configuration, now.hlc, replicated_hlcs), delegation

@@ -16,7 +16,6 @@ from rucket.model.buckets.configurations import encode_configuration, find_confi
 from rucket.model.buckets.replication import REPLICATION, DestinationBucket, StoredReplication
 from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.errors import AccessDenied, InvalidRequest
-from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.objects.encryption import SSE_C, SSE_KMS, decode_encryption_record
 from rucket.policy.access_control_list import canned_acl, stored_acl
@@ -38,7 +37,6 @@ from rucket.service.sessions.delegations import (
     is_delegator_revoked,
     without_session_details,
 )
-from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn
 from rucket.state.iam.trust import trust_policy_of
@@ -276,8 +274,7 @@ async def _rule_refusal(
     writes: list[_Need] = [_WRITE, _DELETE] if rule.replicates_delete_markers else [_WRITE]
     tags = {EXISTING_TAG + tag.key: tag.value for tag in rule.required_tags}
     uploads: list[dict[str, str]] = [{}]
-    checks_versions = context.index.read(cluster_version) >= DELEGATION_VERSION
-    if checks_versions and not rule.destination.parsed_bucket.target:
+    if not rule.destination.parsed_bucket.target:
         uploads += ENCRYPTED_UPLOADS  # A destination may refuse unencrypted objects.
     for location, needs, alternatives in (
         (DestinationBucket("", bucket.name), reads, [tags]),

@@ -36,7 +36,6 @@ from rucket.service.s3.new_objects import (
     configurations_of_new_bucket,
 )
 from rucket.service.s3.setting_rules import require_support
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
 from rucket.state.iam.bindings import shown_policy
 from rucket.state.rows import find_bucket
@@ -128,7 +127,7 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     """Creates the bucket and its configuration in one command, so that a crash cannot leave a
     bucket without its lock or policy.
     """
-    await require_support(context, declared.documents)
+    require_support(context, declared.documents)
     uses_aws_defaults = context.settings.api.protects_new_buckets
     ownership = "ObjectWriter" if uses_aws_defaults and declared.has_grants else ""
     defaults = configurations_of_new_bucket(
@@ -143,10 +142,8 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
         context.settings.api.ignore_acls
         or (declared.accepts_anonymous_uploads and not uses_aws_defaults)
     ):
-        defaults = with_acls_ignored(defaults, context.index.read(cluster_version))
-    defaults |= compatibility_documents(
-        context.settings.api.new_bucket_compatibility, context.index.read(cluster_version)
-    )
+        defaults = with_acls_ignored(defaults)
+    defaults |= compatibility_documents(context.settings.api.new_bucket_compatibility)
     documents = {name: _stored_form(context, name, it) for name, it in declared.documents.items()}
     command = CreateBucket(
         commit_id=new_commit_id(context),

@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import DECLARED_ACCESS_VERSION, IAM_VERSION
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.ports.tasks import next_change_poll
 from rucket.service.declarations.applying import (
     apply_declarations,
@@ -15,8 +15,7 @@ from rucket.service.declarations.applying import (
 )
 from rucket.service.declarations.plan import catch_up
 from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
-from rucket.service.node_versions import await_startup_version
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
+from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
 _POLL_INTERVAL_S: Final = 0.25
 _SLOW_POLL_INTERVAL_S: Final = 1.0
 _REPORT_INTERVAL_S: Final = 30.0
-NEW_CLUSTER_WAIT_S: Final = 60.0
-"""How long a new cluster may take to raise its version. After that, it counts as not upgraded."""
 
 REGION_WAIT_S: Final = 60.0
 """How long a node waits for another region before it logs a warning and polls less often."""
@@ -53,14 +50,14 @@ async def apply_at_startup(
 
     Args:
         allow_readiness: Called when the declarations have been applied. It is also called if they
-            must wait for an upgrade or for another region, because a deployment waits for each node
-            to be ready before it continues. Their restrictions are in force by then.
+            must wait for another region, because a deployment waits for each node to be ready
+            before it continues. Their restrictions are in force by then.
         node: The name of this node in its cluster.
     """
     reported_s = context.clock.monotonic_s()
     while True:
         try:
-            await _await_version(context, allow_readiness)
+            await catch_up(context)
             is_recorded = context.index.read(cluster_version) >= DECLARED_ACCESS_VERSION
             if regions:
                 await restrict_access(context, declarations, node)
@@ -82,28 +79,6 @@ async def apply_at_startup(
                     error,
                 )
             await context.tasks.sleep(_POLL_INTERVAL_S)
-
-
-async def _await_version(context: ServiceContext, allow_readiness: Callable[[], None]) -> None:
-    await catch_up(context)
-    deadline_s = context.clock.monotonic_s() + NEW_CLUSTER_WAIT_S
-    while context.index.read(cluster_version) == OLDEST_CLUSTER_VERSION:
-        if context.cluster is None or context.clock.monotonic_s() >= deadline_s:
-            break
-        await context.tasks.sleep(_POLL_INTERVAL_S)
-    await await_startup_version(context)
-    if (version := context.index.read(cluster_version)) >= IAM_VERSION:
-        return
-    _logger.error(
-        "The [declare] section requires cluster version %d, but version %d is active. The "
-        "section will be applied when the upgrade is finalized. Upgrade all nodes. If "
-        "storage.finish_upgrades is manual, also run `rucket cluster finish-upgrade`.",
-        IAM_VERSION,
-        version,
-    )
-    allow_readiness()
-    while context.index.read(cluster_version) < IAM_VERSION:
-        await context.tasks.sleep(_SLOW_POLL_INTERVAL_S)
 
 
 async def _await_regions(

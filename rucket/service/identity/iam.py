@@ -24,7 +24,6 @@ from rucket.model.errors import (
     UserAlreadyExists,
 )
 from rucket.model.records import AccessKey, IamUser, User
-from rucket.policy.bucket_policy import check_keys_for_version
 from rucket.policy.identity_policy import check_identity_policy
 from rucket.policy.principal_tags import Name
 from rucket.ports.index import Table
@@ -35,7 +34,6 @@ from rucket.service.identity.iam_commits import (
     new_id,
     record_holder,
     record_vacancy,
-    require_support,
     root_created_hlc_of,
 )
 from rucket.service.identity.iam_validation import LONG_NAME, PATH, SHORT_NAME, validate_parameter
@@ -47,17 +45,13 @@ from rucket.service.identity.user_administration import (
     new_access_key,
 )
 from rucket.service.identity.users import user_name_of
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     CreateIamUser,
     DeleteAccessKey,
     DeleteIamUser,
-    DeleteUser,
     PutEntities,
-    PutUser,
 )
 from rucket.state.iam import links, user_facts
-from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.preconditions import check_user_deletion
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
@@ -161,13 +155,8 @@ async def create_iam_user(
     )
     writes = tuple(facts(user.canonical_id))
     await record_vacancy(context, _name_of(user))
-    command: PutUser | CreateIamUser
-    if context.index.read(supports_iam_records) or writes:
-        require_support(context, writes)
-        root_hlc = context.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
-        command = CreateIamUser(new_commit_id(context), user, writes, root_hlc)
-    else:
-        command = PutUser(new_commit_id(context), user, must_be_new=True)
+    root_hlc = context.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
+    command = CreateIamUser(new_commit_id(context), user, writes, root_hlc)
     try:
         committed(await context.commits.commit(command))
     except UserAlreadyExists as error:
@@ -184,15 +173,10 @@ async def delete_iam_user(context: ServiceContext, user: User) -> None:
     """
     with context.index.snapshot() as snapshot:
         check_user_deletion(snapshot, user)
-        is_checked_in_apply = supports_iam_records(snapshot)
     await record_holder(context, _name_of(user), user.canonical_id)
-    command: DeleteUser | DeleteIamUser
-    if is_checked_in_apply:
-        if writes := _pin_conflicting_names(context, user):
-            committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
-        command = DeleteIamUser(new_commit_id(context), user.name, user.canonical_id)
-    else:
-        command = DeleteUser(new_commit_id(context), user.name)
+    if writes := _pin_conflicting_names(context, user):
+        committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
+    command = DeleteIamUser(new_commit_id(context), user.name, user.canonical_id)
     try:
         committed(await context.commits.commit(command))
     except NoSuchUser as error:
@@ -262,8 +246,7 @@ async def put_policy(context: ServiceContext, user: User, name: str, document: b
     """
     validate_parameter("PolicyName", name, LONG_NAME)
     try:
-        policy = check_identity_policy(document)
-        check_keys_for_version(policy, context.index.read(cluster_version))
+        check_identity_policy(document)
     except MalformedPolicy as error:
         raise MalformedPolicyDocument(error.message) from error
 
@@ -351,9 +334,8 @@ async def add_access_key(context: ServiceContext, user: User) -> NewAccessKey:
     if len(access_keys_of(context, user)) >= ACCESS_KEYS_MAX:
         raise LimitExceeded(f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}")
     access_key = new_access_key(context)
-    created_hlc = user.created_hlc if context.index.read(supports_iam_records) else 0
     try:
-        await commit_access_key(context, user.name, access_key, created_hlc)
+        await commit_access_key(context, user.name, access_key, user.created_hlc)
     except NoSuchUser as error:
         raise NoSuchEntity from error
     return access_key

@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.service.commits import committed, new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.service_keys import DISABLED_BY, user_block_name
 
@@ -23,10 +22,9 @@ def is_key_blocked(context: ServiceContext, user: User, key_id: str) -> bool:
 
 
 async def block_key(context: ServiceContext, user: User, key_id: str) -> None:
-    """Stores the record, if the cluster version supports it."""
-    if context.index.read(cluster_version) >= DISABLED_BY.since_version:
-        write = DISABLED_BY.write(key_id, value=True, name=_party(user))
-        committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
+    """Stores the record."""
+    write = DISABLED_BY.write(key_id, value=True, name=_party(user))
+    committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
 
 
 async def unblock_key(context: ServiceContext, user: User, key_id: str) -> None:

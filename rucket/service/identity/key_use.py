@@ -12,10 +12,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import KEY_USES_VERSION
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.commits import new_commit_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of, is_newer_use
 
@@ -115,8 +113,6 @@ class KeyUseRecorder:
     def _writes(
         self, snapshot: Snapshot, batch: dict[str, tuple[int, str]]
     ) -> tuple[EntityWrite, ...]:
-        if cluster_version(snapshot) < KEY_USES_VERSION:
-            return ()
         region, writes = self._context.settings.region, []
         for access_key_id, (used_ms, service) in batch.items():
             instance = instance_of(snapshot, access_key_id)

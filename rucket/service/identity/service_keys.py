@@ -10,11 +10,9 @@ import msgspec
 from rucket.model.errors import (
     EntityAlreadyExists,
     InvalidArgument,
-    InvalidRequest,
     LimitExceeded,
     MalformedPolicy,
 )
-from rucket.model.feature_versions import SERVICE_KEYS_VERSION
 from rucket.policy.identity_policy import check_identity_policy
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
@@ -22,7 +20,6 @@ from rucket.service.identity.service_key_secrets import seal_secret
 from rucket.service.identity.user_administration import check_field
 from rucket.service.identity.users import has_owner, user_created_hlc
 from rucket.service.repeated_requests import writes_to_commit
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.credentials.service_keys import (
@@ -90,7 +87,6 @@ async def create_service_key(
 
     Raises:
         InvalidArgument, MalformedPolicy: A value is invalid.
-        InvalidRequest: The cluster has not finalized its upgrade.
         EntityAlreadyExists: Another key has the ID.
         LimitExceeded: The user has too many keys.
     """
@@ -115,7 +111,7 @@ async def create_service_key(
         key_id, record, _DEFAULTS.specified_fields() | properties.specified_fields()
     )
     writes += [SERVICE_KEY.write(key_id, record), OWNED_KEY.write(user_id, True, key_id)]  # noqa: FBT003
-    if properties.is_disabled and context.index.read(cluster_version) >= DISABLED_BY.since_version:
+    if properties.is_disabled:
         writes.append(DISABLED_BY.write(key_id, value=True, name=record.party(is_owner=is_owner)))
     if was_blocked:
         writes.append(DISABLED_BY.write(key_id, None, user_block_name(user_id)))
@@ -158,7 +154,7 @@ def _party_writes(
     snapshot: Snapshot, key: ServiceKey, properties: KeyProperties, *, is_owner: bool
 ) -> list[EntityWrite]:
     """Returns the writes that record who has changed the status of a key."""
-    if properties.is_disabled is None or cluster_version(snapshot) < DISABLED_BY.since_version:
+    if properties.is_disabled is None:
         return []
     if is_owner and key.is_disabled and not is_disabled_by_owner(snapshot, key):
         return []  # Disabling the key again must not entitle the owner to enable it.
@@ -173,11 +169,7 @@ async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
         regions = [entity.key.name for entity in KEY_USE.entities_of(snapshot, key_id)]
         names = (key.record.party(is_owner=each) for each in (True, False))
         parties = [name for name in names if DISABLED_BY.get(snapshot, key_id, name) is not None]
-        stays_blocked = (
-            key.is_disabled
-            and not is_disabled_by_owner(snapshot, key)
-            and cluster_version(snapshot) >= DISABLED_BY.since_version
-        )
+        stays_blocked = key.is_disabled and not is_disabled_by_owner(snapshot, key)
     writes = _property_writes(key_id, key.record, dict.fromkeys(PROPERTIES))
     writes += [SERVICE_KEY.write(key_id, None), OWNED_KEY.write(key.record.user_id, None, key_id)]
     writes += [DISABLED_BY.write(key_id, None, party) for party in parties]
@@ -244,11 +236,6 @@ def _check(context: ServiceContext, properties: KeyProperties) -> None:
 
 
 def _check_capacity(snapshot: Snapshot, user_id: str) -> None:
-    if cluster_version(snapshot) < SERVICE_KEYS_VERSION:
-        raise InvalidRequest(
-            f"Service keys need cluster version {SERVICE_KEYS_VERSION}. Finalize the upgrade and "
-            "try again."
-        )
     owned = OWNED_KEY.entities_of(snapshot, user_id)
     if sum(entity.value is not None for entity in owned) >= KEYS_PER_USER_MAX:
         raise LimitExceeded(

@@ -25,20 +25,16 @@ from rucket.model.errors import (
     UserFromConfig,
     UserOwnsBuckets,
 )
-from rucket.model.feature_versions import DISABLED_USERS_VERSION, GUARANTEES_VERSION
 from rucket.model.records import AccessKey, User
 from rucket.ports.index import Table
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import derived_account_id, new_account_id
-from rucket.service.node_versions import require_version
 from rucket.service.repeated_requests import writes_to_commit
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
 from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.iam.user_facts import DISABLED, facts_in, writes_between
 from rucket.state.outcomes import Committed
-from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import (
     USER,
     access_key_attribute,
@@ -187,9 +183,8 @@ def _new_canonical_id(context: ServiceContext, name: str) -> str:
 
 def _unused_derived_id(snapshot: Snapshot, name: str) -> str:
     canonical_id = hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
-    if cluster_version(snapshot) >= GUARANTEES_VERSION:
-        while deleted_hlc_of(snapshot, canonical_id):
-            canonical_id = hashlib.sha256(f"rucket successor:{canonical_id}".encode()).hexdigest()
+    while deleted_hlc_of(snapshot, canonical_id):
+        canonical_id = hashlib.sha256(f"rucket successor:{canonical_id}".encode()).hexdigest()
     return canonical_id
 
 
@@ -205,13 +200,10 @@ async def update_user(
 
     Raises:
         InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: The update is not allowed.
-        InvalidRequest: The cluster version does not support disabling users.
     """
     _refuse_configured(context, name)
     with context.index.snapshot() as snapshot:
         user = _existing_user(snapshot, name)
-        if is_disabled is not None:
-            require_version(snapshot, DISABLED_USERS_VERSION)
     changed = msgspec.structs.replace(
         user,
         display_name=user.display_name if display_name is None else display_name,
@@ -230,8 +222,6 @@ async def commit_user_change(
 ) -> bool:
     """Commits the attributes that differ between the old and the new record of a user.
 
-    Before cluster version 4, the whole record is committed instead.
-
     Args:
         forced_keys: the attributes that the request sets explicitly. If they are unchanged,
             `rucket.service.repeated_requests` decides what is committed.
@@ -242,13 +232,10 @@ async def commit_user_change(
     Raises:
         S3Error: the change was rejected, for example with NoSuchUser.
     """
-    command: PutUser | PutEntities
-    if not context.index.read(supports_entities):
-        command = PutUser(new_commit_id(context), after)
-    elif writes := _requested_writes(context, before, after, forced_keys):
-        command = PutEntities(new_commit_id(context), writes)
-    else:
+    writes = _requested_writes(context, before, after, forced_keys)
+    if not writes:
         return True
+    command = PutEntities(new_commit_id(context), writes)
     return isinstance(committed_or_conflicted(await context.commits.commit(command)), Committed)
 
 

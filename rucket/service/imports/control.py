@@ -6,20 +6,16 @@ from typing import TYPE_CHECKING
 
 from rucket.model.buckets.compatibility import BucketCompatibility, compatibility_of
 from rucket.model.buckets.configurations import ACL, OWNERSHIP
-from rucket.model.errors import InvalidArgument, InvalidBucketState, OperatingError
-from rucket.model.feature_versions import IMPORTS_VERSION
-from rucket.model.objects.imports import import_of, is_importing
+from rucket.model.errors import InvalidArgument, InvalidBucketState
+from rucket.model.objects.imports import import_of
 from rucket.service.admin.bucket_administration import ignore_acls, set_compatibility
 from rucket.service.authorization.acl_modes import acl_mode
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, is_home_region
-from rucket.service.geo.sending.reachability import responsive_peers
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.uploads import abort_uploads_before
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.buckets.import_access import STALE_PASS
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeImport
 
 if TYPE_CHECKING:
@@ -37,17 +33,15 @@ async def control_import(
         InvalidArgument: The source is missing.
         InvalidBucketState: The state of the import or the deployment does not allow the change.
     """
-    check_supports_imports(context)
     if not is_home_region(context.settings, bucket):
         home = home_of(context.settings, bucket)
         raise InvalidBucketState(f"Send the import to this bucket's home region, which is {home}.")
     is_begin = control.action == "begin"
     if is_begin and not (control.source and control.source.isprintable()):
         raise InvalidArgument("An import needs the name of its source.", ArgumentName="source")
-    if is_begin and not is_importing(bucket):
-        await _check_regions(context)
-        if control.modes is not None and import_of(bucket).phase == "none":
-            await _set_modes(context, bucket, control.modes)
+    is_first_pass = is_begin and import_of(bucket).phase == "none"
+    if is_first_pass and control.modes is not None:
+        await _set_modes(context, bucket, control.modes)
     commit_id = new_commit_id(context)
     pass_id = commit_id.hex() if is_begin else control.pass_id
     command = ChangeImport(
@@ -78,29 +72,3 @@ async def _set_modes(context: ServiceContext, bucket: BucketInfo, modes: BucketM
         await set_compatibility(context, bucket, new)
     if modes.ignores_acls:  # This is last, because it makes a repeated request skip the bucket.
         await ignore_acls(context, bucket.name)
-
-
-def check_supports_imports(context: ServiceContext) -> None:
-    """Raises InvalidBucketState if this cluster's version is too old for imports."""
-    if context.index.read(cluster_version) < IMPORTS_VERSION:
-        raise _needs_upgrade("this cluster")
-
-
-async def _check_regions(context: ServiceContext) -> None:
-    """Refuses an import that would stall the replication to a region with an older release."""
-    coordinator = coordinator_of(context)
-    peers = () if coordinator is None else coordinator.keys.peers.values()
-    for peer in responsive_peers(context, peers):
-        try:
-            handshake = await peer.ask(peer.region.handshake, context.settings.region)
-        except OperatingError:
-            continue  # The replication stream checks the region's version before it sends.
-        if handshake.cluster_version < IMPORTS_VERSION:
-            raise _needs_upgrade(f"region {peer.name}")
-
-
-def _needs_upgrade(place: str) -> InvalidBucketState:
-    return InvalidBucketState(
-        f"Importing objects requires cluster version {IMPORTS_VERSION}. Upgrade all nodes in "
-        f"{place}, and run `rucket cluster finish-upgrade` there."
-    )

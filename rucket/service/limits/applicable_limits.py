@@ -8,9 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.buckets.rate_limits import rate_limits_of
-from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.service.identity.users import derived_account_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.rows import find_user, find_user_name
 
@@ -56,8 +54,6 @@ def applicable_limits(
     A service key counts as its owner, and a session counts as its creator. The account is the
     account in which the requester acts.
     """
-    if cluster_version(snapshot) < TENANT_LIMITS_VERSION:
-        return ()
     limits = []
     if bucket is not None and (rates := rate_limits_of(bucket)) is not None:
         limits += _limits(BUCKET, bucket.name, bucket.name, rates)

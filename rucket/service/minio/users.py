@@ -30,7 +30,6 @@ from rucket.service.identity.user_administration import (
     commit_user_change,
 )
 from rucket.state.credentials.service_keys import find_service_key
-from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import DISABLED
 from rucket.state.rows import find_access_key
@@ -135,10 +134,9 @@ async def put_access_key(context: ServiceContext, user: User, key: NewAccessKey)
             raise LimitExceeded(
                 f"The user already has {ACCESS_KEYS_MAX} access keys. Delete one of them first."
             )
-        created_hlc = user.created_hlc if context.index.read(supports_iam_records) else 0
         # A concurrent request may create the key first. The next attempt compares its secret.
         with suppress(UserAlreadyExists, LimitExceeded):
-            await commit_access_key(context, user.name, key, created_hlc)
+            await commit_access_key(context, user.name, key, user.created_hlc)
             return
     raise ConcurrentModification
 

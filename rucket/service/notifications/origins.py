@@ -5,13 +5,10 @@ from __future__ import annotations
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
-from msgspec.structs import replace
 from typing_extensions import override
 
-from rucket.model.feature_versions import MINIO_EVENTS_VERSION, NOTIFICATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.state import commands
-from rucket.state.cluster_version import cluster_version
 from rucket.state.command_properties import properties_of
 
 if TYPE_CHECKING:
@@ -20,7 +17,6 @@ if TYPE_CHECKING:
 
     from rucket.model.buckets.notifications import EventOrigin
     from rucket.model.records import Record
-    from rucket.ports.index import IndexReader
 
 T = TypeVar("T")
 
@@ -45,9 +41,8 @@ class AttributedCommits(Commits):
         commits: The connection to the node. No wrapper below this one may inspect commands.
     """
 
-    def __init__(self, commits: Commits, index: IndexReader) -> None:
+    def __init__(self, commits: Commits) -> None:
         self._commits = commits
-        self._index = index
 
     @override
     def commit(self, command: Record) -> Coroutine[Any, Any, Record]:
@@ -56,10 +51,7 @@ class AttributedCommits(Commits):
             origin is not None
             and not isinstance(command, commands.Envelope)
             and properties_of(command).has_origin
-            and (version := self._index.read(cluster_version)) >= NOTIFICATIONS_VERSION
         ):
-            if version < MINIO_EVENTS_VERSION:
-                origin = replace(origin, user_agent="")
             encoded = commands.encode_command(command)
             commit_id = cast("commands.Command", command).commit_id
             command = commands.Attributed(commit_id, encoded, origin)

@@ -38,7 +38,7 @@ from rucket.service.authorization.decision import (
 )
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import ACCOUNT_ID_LENGTH, account_id_of, is_user
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.service.repeated_requests import record_of_document
 from rucket.service.s3.declared_buckets import (
     check_bucket_removal,
@@ -48,7 +48,6 @@ from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
 from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.service.s3.setting_rules import require_support, seen_documents
 from rucket.state.access.access_effects import may_replace_stricter
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     CreateBucket,
     DeleteBucket,
@@ -189,10 +188,8 @@ async def create_bucket(
         api=context.settings.api,
     )
     if context.settings.api.ignore_acls:
-        configurations = with_acls_ignored(configurations, context.index.read(cluster_version))
-    configurations |= compatibility_documents(
-        context.settings.api.new_bucket_compatibility, context.index.read(cluster_version)
-    )
+        configurations = with_acls_ignored(configurations)
+    configurations |= compatibility_documents(context.settings.api.new_bucket_compatibility)
     if tagging is not None:
         configurations[TAGGING] = encode_configuration(tagging)
     command = CreateBucket(
@@ -270,14 +267,14 @@ async def put_configuration(
     if document is None:
         check_configuration_removal(context.settings, bucket, configuration)
     else:
-        await require_support(context, [configuration])
+        require_support(context, [configuration])
     command = PutBucketConfiguration(
         commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         bucket_name=bucket.name,
         configuration=configuration,
         document=document,
-        seen=context.index.read(lambda rows: seen_documents(rows, bucket, configuration)),
+        seen=seen_documents(bucket, configuration),
     )
     chosen = context.index.read(lambda rows: _command_to_commit(context, rows, command))
     if chosen is None:
@@ -400,7 +397,7 @@ def _command_to_commit(
     bucket = find_bucket(snapshot, command.bucket_name)
     if bucket is not None and is_suspended(bucket, command.configuration):
         return command
-    if not are_guarantees_in_force(snapshot, context.settings.other_regions):
+    if not has_joined_peers(snapshot, context.settings.other_regions):
         return None if _is_repeated_grant(snapshot, command) else command
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return command
@@ -412,7 +409,7 @@ def _command_to_commit(
 def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bool:
     """Returns whether a command repeats an access setting that could replace a stricter one.
 
-    This rule applies until the guarantees between regions are in force.
+    This rule applies to a store that has not joined other regions, because it may join them later.
     Such a request is not committed, because its new timestamp would undo a revocation that has not
     yet arrived from another region. `without_repeated_grants` does the same for identities. A
     repetition is committed if it confirms a grant whose earlier changes were lost.

@@ -30,7 +30,6 @@ from rucket.service.compressed_extents import (
     new_compressor,
     trailer_size_bytes,
 )
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -107,7 +106,6 @@ def wants_compression(
         key,
         metadata.content_headers.get("content-type", ""),
         is_encrypted=encryption is not None,
-        cluster_version=context.index.read(cluster_version),
     )
 
 

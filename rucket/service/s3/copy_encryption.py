@@ -16,7 +16,7 @@ from rucket.model.errors import InvalidRequest
 from rucket.model.feature_versions import ENCRYPTED_COPIES_VERSION
 from rucket.model.objects.encryption import SSE_KMS, decode_encryption_record
 from rucket.service.commits import committed_or_conflicted, new_commit_id
-from rucket.service.node_versions import await_startup_version, require_version
+from rucket.service.node_versions import require_version
 from rucket.state.commands import RewrapDataKey
 
 if TYPE_CHECKING:
@@ -58,7 +58,6 @@ async def encrypt_upload(context: ServiceContext, name: UploadName, source: Obje
     encryption = await encryption_of_copy(context, context.encryption, source)
     record = encryption.new_record(context.random)
     assert record is not None, "the source is encrypted"
-    await await_startup_version(context)
     await context.index.look_up(require_version, ENCRYPTED_COPIES_VERSION)
     command = RewrapDataKey(
         new_commit_id(context), name.bucket.bucket_id, name.key, b"", b"", record, name.upload_id

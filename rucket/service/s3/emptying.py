@@ -15,10 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchKey, PreconditionFailed, S3Error
-from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.model.records import NULL_VERSION
 from rucket.service.index_prefetch import for_each_lookup
-from rucket.service.node_versions import require_version
 from rucket.service.s3.objects import Deletion, delete_objects
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.commands import DeleteCondition
@@ -69,7 +67,6 @@ async def empty_step(
         authorize: Raises S3Error if the requester may not delete an entry. Otherwise it returns
             the given `Deletion` with the fields that depend on the requester filled in.
     """
-    context.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
     entries, kept_count, next_cursor = await _next_entries(context, selection, cursor)
     old = [entry for entry in entries if arrival_hlc(entry.metadata) <= cursor.as_of]
     kept_count += len(entries) - len(old)

@@ -5,9 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidBucketState, NoSuchKey, PreconditionFailed
-from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.node_versions import require_version
 from rucket.service.s3.kept_keys import keep_distinct
 from rucket.service.s3.rewriting import concurrent_change_error
 from rucket.state.commands import DeleteCondition, DeleteObject
@@ -57,7 +55,6 @@ async def delete_unchanged(
         PreconditionFailed: The object has changed.
         ConditionalRequestConflict: The bucket's versioning state has changed.
     """
-    context.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
     await keep_distinct(context, bucket, [key])
     command = DeleteObject(
         commit_id=new_commit_id(context),

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.index_prefetch import for_each_lookup
-from rucket.state.buckets.kept_keys import KEPT_KEY, is_kept, keep
-from rucket.state.cluster_version import cluster_version
+from rucket.state.buckets.kept_keys import is_kept, keep
 from rucket.state.commands import PutEntities
 from rucket.state.versions.object_versions import find_version
 
@@ -26,11 +25,7 @@ async def keep_distinct(context: ServiceContext, bucket: BucketInfo, keys: Itera
     The removal may still fail. That is harmless, because the keys are already distinct.
     """
     with_slash = [key for key in keys if key.startswith("/") and strip_slashes(key)]
-    if (
-        not with_slash
-        or not compatibility_of(bucket).strip_leading_slashes
-        or context.index.read(cluster_version) < KEPT_KEY.since_version
-    ):
+    if not with_slash or not compatibility_of(bucket).strip_leading_slashes:
         return
     endangered: set[str] = set()
 

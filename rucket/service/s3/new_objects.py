@@ -30,7 +30,6 @@ from rucket.model.errors import (
     InvalidBucketState,
     InvalidRequest,
 )
-from rucket.model.feature_versions import RELEASED_HOLDS_VERSION
 from rucket.model.objects.imports import IMPORT, is_importing
 from rucket.model.objects.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.model.records import REPLICA, ObjectMetadata, ReplicationStatus, Retention
@@ -46,7 +45,6 @@ from rucket.service.authorization.decision import (
     object_ownership,
 )
 from rucket.state.buckets.import_access import IMPORT_RUNNING
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -147,15 +145,8 @@ def new_metadata(
         acl=acl,
         retention=retention,
         legal_hold=bool(legal_hold),
-        had_legal_hold=legal_hold is not None and records_released_holds(context),
+        had_legal_hold=legal_hold is not None,
     )
-
-
-def records_released_holds(context: ServiceContext) -> bool:
-    """Returns whether the cluster version supports recording that an object once had a legal
-    hold.
-    """
-    return context.index.read(cluster_version) >= RELEASED_HOLDS_VERSION
 
 
 def metadata_of(description: ObjectDescription, owner_id: str) -> ObjectMetadata:

@@ -16,10 +16,8 @@ from rucket.model.errors import (
     NoSuchKey,
     PreconditionFailed,
 )
-from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.model.records import ReplicationStatus
 from rucket.service.commits import committed_or_conflicted, new_commit_id
-from rucket.service.node_versions import require_version
 from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.versions import ATTEMPTS_MAX, written_version_id
 from rucket.state.commands import PutObject, WriteCondition
@@ -104,7 +102,6 @@ async def commit_rewrite(
 def _command(
     context: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
 ) -> PutObject:
-    require_version(snapshot, REVISIONS_VERSION)
     bucket, source, content, moved_from = planned
     is_suspended = bucket.versioning == VERSIONING_SUSPENDED
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):

@@ -7,24 +7,21 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.access_effect import AccessEffect
 from rucket.model.bucket_settings import BUCKET_SETTINGS
 from rucket.model.errors import InvalidRequest, OperationAborted
-from rucket.model.feature_versions import CHECKED_SETTINGS_VERSION
-from rucket.service.node_versions import await_startup_version, require_version
+from rucket.service.node_versions import require_version
 from rucket.service.region_support import regions_behind
-from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_rules import document_digest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from rucket.model.records import BucketInfo
-    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
 _ATTEMPT_COUNT_MAX: Final = 64
 """One of the competing requests succeeds in each round, so this many can run at once."""
 
 
-async def require_support(context: ServiceContext, names: Iterable[str]) -> None:
+def require_support(context: ServiceContext, names: Iterable[str]) -> None:
     """Checks that every node would obey these documents.
 
     A document that affects access must also be obeyed in the other regions. A region that has never
@@ -35,8 +32,6 @@ async def require_support(context: ServiceContext, names: Iterable[str]) -> None
     """
     for name in names:
         version, effect, _ = BUCKET_SETTINGS[name]
-        if context.index.read(cluster_version) < version:
-            await await_startup_version(context)
         with context.index.snapshot() as snapshot:
             require_version(snapshot, version)
             behind = regions_behind(snapshot, context.settings.other_regions, version)
@@ -47,12 +42,8 @@ async def require_support(context: ServiceContext, names: Iterable[str]) -> None
             )
 
 
-def seen_documents(
-    snapshot: Snapshot, bucket: BucketInfo, name: str
-) -> tuple[tuple[str, bytes], ...]:
+def seen_documents(bucket: BucketInfo, name: str) -> tuple[tuple[str, bytes], ...]:
     """Returns the value of `PutBucketConfiguration.seen` for a change to a document."""
-    if cluster_version(snapshot) < CHECKED_SETTINGS_VERSION:
-        return ()
     others = BUCKET_SETTINGS[name].checked_against
     return tuple((other, document_digest(bucket, other)) for other in others)
 

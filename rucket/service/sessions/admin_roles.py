@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.service.authorization.admin_actions import (
     allows_admin_actions,
     decide_admin_policies,
@@ -20,7 +19,6 @@ from rucket.service.authorization.admin_actions import (
 from rucket.service.authorization.decision import enforce
 from rucket.service.authorization.trust_policy import trusts_by_name
 from rucket.service.identity.principals import resolve_role
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
@@ -48,7 +46,6 @@ def authorize_admin_role(
         assumed is None
         or not is_in_root_account(settings, assumed)
         or not _has_admin_actions(assumed)
-        or context.index.read(cluster_version) < GUARANTEES_VERSION
     ):
         return
     if is_in_root_account(settings, caller):

@@ -21,7 +21,6 @@ from rucket.service.sessions.issuing import (
     find_role,
     issue,
     new_link,
-    require_sessions,
     role_accesses,
 )
 from rucket.service.sessions.session_requesters import key_origin
@@ -137,7 +136,6 @@ def _trusting_role(context: ServiceContext, caller: Caller, request: SessionRequ
 
 def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:
     """Returns the caller's session. A long-term key is treated as a session with an empty chain."""
-    require_sessions(context)
     now_ms = context.clock.wall_ms()
     if caller.token is None:
         credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)

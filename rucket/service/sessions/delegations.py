@@ -11,7 +11,6 @@ import msgspec
 from rucket.model.buckets.delegation import Delegation, Delegator
 from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import AccessDenied
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import PrincipalContext, claim_values
@@ -24,7 +23,6 @@ from rucket.service.sessions.revocation import (
     is_any_revoked,
     newest_subject_revocation,
 )
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
@@ -56,7 +54,6 @@ def delegation_of_caller(context: ServiceContext, access: Access) -> Delegation:
     for name, value in requester.tags:
         if stored is None or (name, value) not in stored.tags:  # This is a session tag.
             conditions[f"aws:principaltag/{name}"] = (value,)
-    is_revocable = context.index.read(cluster_version) >= GUARANTEES_VERSION
     return Delegation(
         requester.caller_arn,
         principal_id,
@@ -69,7 +66,7 @@ def delegation_of_caller(context: ServiceContext, access: Access) -> Delegation:
         limits=limits,
         conditions=tuple((key, tuple(values)) for key, values in conditions.items() if values),
         delegator=_delegator(context, requester),
-        revocations=session.revocations if session is not None and is_revocable else (),
+        revocations=() if session is None else session.revocations,
     )
 
 

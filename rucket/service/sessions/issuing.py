@@ -8,10 +8,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import MalformedPolicyDocument, ValidationError
-from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.identity.principals import find_policy_id
-from rucket.service.node_versions import require_version
 from rucket.service.sessions.key_rotation import SessionKeys
 from rucket.service.sessions.monitoring_tokens import MONITORING_KEY_ID, monitoring_key
 from rucket.service.sessions.revocation import newest_revocation
@@ -55,15 +53,6 @@ class IssuedSession:
     requester: Requester
     claims: SessionClaims
     sealed: SealedSession
-
-
-def require_sessions(context: ServiceContext) -> None:
-    """Checks that every node supports session tokens.
-
-    Raises:
-        InvalidRequest: The upgrade has not been finalized.
-    """
-    context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
 
 
 def find_role(snapshot: Snapshot, arn: str) -> Role | None:

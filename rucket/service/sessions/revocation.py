@@ -18,14 +18,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidArgument, NoSuchEntity, NoSuchUser, OperatingError, S3Error
-from rucket.model.feature_versions import GUARANTEES_VERSION, SESSIONS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import find_requester
-from rucket.service.node_versions import require_version
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin, has_id_checksum
 from rucket.service.sessions.web_tokens import is_subject
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.credentials.service_keys import PROPERTIES, SERVICE_KEY
 from rucket.state.credentials.session_kinds import KNOWN_SUBJECT, REVOCATION
@@ -149,8 +146,6 @@ async def record_subject(context: ServiceContext, origin: WebOrigin) -> None:
     """Records the names by which a person can be revoked, at that person's first sign-in."""
     digests = {_digest(origin.issuer, name) for name in filter(is_subject, _names_of(origin))}
     with context.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < KNOWN_SUBJECT.since_version:
-            return
         missing = [each for each in sorted(digests) if not KNOWN_SUBJECT.get(snapshot, each)]
     if missing:
         writes = tuple(KNOWN_SUBJECT.write(each, value=True) for each in missing)
@@ -177,8 +172,7 @@ async def revoke_session(context: ServiceContext, access_key_id: str) -> None:
             f"{ACCESS_KEY_PREFIX}."
         )
     await _revoke(context, Scope.SESSION, access_key_id)
-    is_finalized = context.index.read(cluster_version) >= GUARANTEES_VERSION
-    if is_finalized and not has_id_checksum(access_key_id):
+    if not has_id_checksum(access_key_id):
         raise NoSuchEntity(
             f"The access key ID {access_key_id} has an invalid checksum. Compare it with the ID in "
             "the audit log. If the ID is correct, an earlier release issued it, and the session "
@@ -238,14 +232,12 @@ async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str
 
 
 async def _revoke(context: ServiceContext, scope: Scope, name: str) -> None:
-    context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
     write = REVOCATION.write(scope.value, value=True, name=name)
     committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
 
 
 def _check_is_known(snapshot: Snapshot, issuer: str, subject: str) -> None:
-    is_recorded = cluster_version(snapshot) >= KNOWN_SUBJECT.since_version
-    if is_recorded and not KNOWN_SUBJECT.get(snapshot, _digest(issuer, subject)):
+    if not KNOWN_SUBJECT.get(snapshot, _digest(issuer, subject)):
         raise NoSuchEntity(
             f"No sign-in from {issuer} is recorded for the subject {subject!r}. Compare the "
             "spelling with actor.session.origin in the audit log. If the spelling is correct, the "

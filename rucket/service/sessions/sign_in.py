@@ -10,7 +10,7 @@ from rucket.model.errors import AccessDenied
 from rucket.service.authorization.admin_actions import decide_admin_action
 from rucket.service.authorization.decision import decide_action, enforce
 from rucket.service.sessions.credentials import resolve_credentials
-from rucket.service.sessions.issuing import expiry_after, issue, require_sessions
+from rucket.service.sessions.issuing import expiry_after, issue
 from rucket.service.sessions.monitoring_tokens import (
     MONITORING_ACTIONS,
     MONITORING_DURATION_S,
@@ -62,7 +62,6 @@ async def get_monitoring_token(context: ServiceContext, caller: Caller) -> Issue
 
 def _claims(context: ServiceContext, caller: Caller, link: Link, duration_s: int) -> SessionClaims:
     """Authorizes a sign-in, and returns the claims of its session."""
-    require_sessions(context)
     if caller.token is not None:
         raise AccessDenied("A sign-in must be signed with a long-term access key.")
     authorize_sign_in(caller.access)

@@ -25,7 +25,6 @@ from rucket.service.sessions.issuing import (
     find_role,
     issue,
     new_link,
-    require_sessions,
     role_accesses,
 )
 from rucket.service.sessions.revocation import record_subject
@@ -77,7 +76,6 @@ async def assume_role_with_web_identity(
         AccessDenied: The role does not trust the token, or no role was requested and the token's
             claims do not match any group or policy.
     """
-    require_sessions(context)
     token = UnverifiedToken.parse(token_text.strip())
     claims, url = token.claims, token.claims.get("iss")
     issuer = context.settings.issuers.get(url) if isinstance(url, str) else None

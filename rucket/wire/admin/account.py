@@ -12,7 +12,6 @@ import msgspec
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import NoSuchUser
-from rucket.model.feature_versions import DISABLED_USERS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.objects.imports import is_importing
@@ -27,7 +26,6 @@ from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.iam import find_iam_user
 from rucket.service.minio.admin_action_translation import SET_USER_STATUS
 from rucket.service.minio.users import set_user_disabled
-from rucket.service.node_versions import require_version
 from rucket.service.notifications.targets import usable_targets
 from rucket.state.iam.holders import arn_of_user
 from rucket.state.iam.links import USER
@@ -191,7 +189,6 @@ async def _set_user_status(context: ServiceContext, request: Request) -> Respons
             f"Account {status.account_id} has no IAM user named {name}. Run `rucket admin user "
             "list` to see the account IDs."
         )
-    context.index.read(lambda snapshot: require_version(snapshot, DISABLED_USERS_VERSION))
     await set_user_disabled(context, user, is_disabled=status.disabled)
     return json_response({"arn": arn_of_user(user), "disabled": status.disabled})
 

@@ -9,13 +9,12 @@ import msgspec
 
 from rucket.model.errors import InvalidArgument, MalformedPolicy, NoSuchUser
 from rucket.policy.actions import IDENTITY_ACTIONS
-from rucket.policy.bucket_policy import check_keys_for_version, check_policy
+from rucket.policy.bucket_policy import check_policy
 from rucket.policy.identity_policy import ActionPatterns, check_identity_policy
 from rucket.policy.trust_document import check_trust_policy
 from rucket.service.authorization.decision import authorize_action
 from rucket.service.identity.users import find_requester
 from rucket.service.s3.buckets import head_bucket
-from rucket.state.cluster_version import cluster_version
 from rucket.wire.admin.account_access import access_to, is_permitted, permitted_bucket, requester_of
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.policy_simulation import Simulation, simulate
@@ -43,7 +42,7 @@ class PolicyCheck(msgspec.Struct, forbid_unknown_fields=True):
 
 
 @routes.add("POST /_admin/v1/account/policy/check", NO_ACTION, Deferral.ACCOUNT)
-async def _check(context: ServiceContext, request: Request) -> Response:
+async def _check(_context: ServiceContext, request: Request) -> Response:
     """Validates a policy without storing it or reading any bucket."""
     payload = decode_document(await request.body(), PolicyCheck)
     if payload.type not in ("bucket", "identity", "trust"):
@@ -54,13 +53,13 @@ async def _check(context: ServiceContext, request: Request) -> Response:
             "other policy types."
         )
     try:
-        warnings = _validate(context, payload)
+        warnings = _validate(payload)
     except MalformedPolicy as error:
         return json_response({"valid": False, "error": error.message, "warnings": []})
     return json_response({"valid": True, "error": "", "warnings": warnings})
 
 
-def _validate(context: ServiceContext, payload: PolicyCheck) -> list[str]:
+def _validate(payload: PolicyCheck) -> list[str]:
     document = payload.policy.encode()
     if payload.type == "identity":
         return _unknown_actions(check_identity_policy(document))
@@ -68,7 +67,6 @@ def _validate(context: ServiceContext, payload: PolicyCheck) -> list[str]:
         check_trust_policy(document)
         return []
     policy = check_policy(document, payload.bucket)
-    check_keys_for_version(policy, context.index.read(cluster_version))
     if policy.is_public:
         return ["This policy makes the bucket public. Anyone can use the access that it allows."]
     return []

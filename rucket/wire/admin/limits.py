@@ -75,10 +75,11 @@ async def _changes(request: Request, kind: type[msgspec.Struct]) -> dict[str, An
     raise InvalidArgument(f"Specify at least one of {', '.join(fields)}.")
 
 
-def _respond(context: ServiceContext, request: Request, view: dict[str, Any]) -> Response:
+def _respond(request: Request, view: dict[str, Any]) -> Response:
     if request.method == "DELETE":
         return Response(status_code=204)
-    return json_response({**view, "outdated_regions": limits.outdated_regions(context)})
+    # The command line of release 0.7.0 requires this field.
+    return json_response({**view, "outdated_regions": []})
 
 
 @routes.add("GET /_admin/v1/rate-limits", "admin:ListRateLimits")
@@ -100,7 +101,7 @@ async def _rates(
     else:
         changes = await _changes(request, RateChange)
         view = await limits.change_rate_limits(context, scope, name, changes)
-    return _respond(context, request, asdict(view))
+    return _respond(request, asdict(view))
 
 
 @_setting("buckets/{name}/rate-limits", "BucketRateLimits")
@@ -137,7 +138,7 @@ async def _account_quota(context: ServiceContext, request: Request) -> Response:
     else:
         changes = await _changes(request, QuotaChange)
         view = await limits.change_account_quota(context, name, changes)
-    return _respond(context, request, asdict(view))
+    return _respond(request, asdict(view))
 
 
 @_setting("buckets/{name}/compression", "BucketCompression")
@@ -153,7 +154,7 @@ async def _compression(context: ServiceContext, request: Request) -> Response:
         "compress_encrypted": chosen is not None and chosen.compress_encrypted,
         "default": context.settings.compression,
     }
-    return _respond(context, request, view)
+    return _respond(request, view)
 
 
 def _changed(bucket: BucketInfo, changes: dict[str, Any]) -> BucketCompression | None:

@@ -9,8 +9,6 @@ import msgspec
 from rucket.model.errors import InvalidArgument
 from rucket.service.sessions import revocation
 from rucket.service.sessions.key_rotation import SessionKeys
-from rucket.state.cluster_version import cluster_version
-from rucket.state.credentials.session_kinds import KNOWN_SUBJECT
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import RouteTable
 
@@ -60,6 +58,6 @@ async def _revoke(context: ServiceContext, request: Request) -> Response:
                 "Specify exactly one of the following: an access key ID, a user, a role ARN, "
                 "an issuer or `all`. A subject can be specified only together with an issuer."
             )
-    is_checked = context.index.read(cluster_version) >= KNOWN_SUBJECT.since_version
-    known = {"is_subject_known": True} if selection.subject is not None and is_checked else {}
+    # Without this field, the command line of release 0.7.0 prints a warning.
+    known = {} if selection.subject is None else {"is_subject_known": True}
     return json_response({"revoked": selection, **known})

@@ -28,7 +28,6 @@ from rucket.service.geo.serving.gate import gate_of
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.minio import payload_encryption
 from rucket.service.minio.key_derivation_queue import KeyDerivationQueue
-from rucket.service.node_versions import await_startup_version
 from rucket.wire.admin.api import BODY_SIZE_BYTES_MAX
 from rucket.wire.admin.documents import JSON
 from rucket.wire.http.request_target import parse_query
@@ -116,7 +115,6 @@ class MinioApi:
         context, derivations = self._context, self._derivations
         if context.cluster is not None:
             await context.cluster.read_barrier()
-        await await_startup_version(context)
         signer = self._authenticate(exchange, route)
         incoming = parts.body(signer.signing_context)
         body = await read_small_body(incoming, BODY_SIZE_BYTES_MAX)

@@ -111,7 +111,7 @@ async def notifications(server: Server) -> None:
     await server.put_objects()
     readers = resources.open_index(), resources.open_log()
     ports = FollowerPorts(*readers, gateway.commits, gateway.tasks, gateway.clock, gateway.random)
-    encode = partial(encode_message, region="", node_id="", is_minio_format=False)
+    encode = partial(encode_message, region="", node_id="")
     destination = Destination(target, sink, encode, 100, gateway.tasks)
     delivery = NotificationDelivery(destination, ports, gateway.settings, Ignored())
     with server.measured():

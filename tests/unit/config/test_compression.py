@@ -24,12 +24,10 @@ def translated(tmp_path, monkeypatch):
     return lambda variables: translate(MinioCommand(["data"]), root | variables)
 
 
-def _is_compressed(default, key="a", kind="", document=None, *, is_encrypted=False, version=9):
+def _is_compressed(default, key="a", kind="", document=None, *, is_encrypted=False):
     documents = {} if document is None else {COMPRESSION: document}
     bucket = BucketInfo(1, "bucket", "owner", 1, "", configurations=documents)
-    return should_compress(
-        default, bucket, key, kind, is_encrypted=is_encrypted, cluster_version=version
-    )
+    return should_compress(default, bucket, key, kind, is_encrypted=is_encrypted)
 
 
 @pytest.mark.parametrize(
@@ -88,9 +86,3 @@ def test_the_choice_of_a_bucket_replaces_the_default():
     assert not _is_compressed(on, document=zstd, is_encrypted=True)
     assert not _is_compressed(on, document=encode_configuration(BucketCompression("none")))
     assert not _is_compressed(on, document=b"\x7f from a newer release")
-
-
-def test_nothing_is_compressed_before_the_upgrade_is_finalized():
-    zstd = encode_configuration(BucketCompression("zstd"))
-
-    assert not _is_compressed(DefaultCompression(enabled=True), document=zstd, version=8)

@@ -43,7 +43,7 @@ class Sink:
 class World:
     def __init__(self, scope="all", queue_bytes_max=1 << 20):
         self.node = node = Node(replace(SETTINGS, customer_keys_without_tls=True))
-        commits = AuditedCommits(node.commits, node.index, ("file", "webhook"))
+        commits = AuditedCommits(node.commits, ("file", "webhook"))
         self.gateway = gateway = replace(node.gateway, commits=commits)
         self.sink = Sink()
         self.queue = RequestQueue(self.sink, self.sink, node.tasks, queue_bytes_max)

@@ -9,8 +9,6 @@ from urllib.parse import urlencode
 import pytest
 
 from rucket.model.errors import CommitUnknownError, DeliveryFailedError
-from rucket.ports.index import Table
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import (
     Audited,
     ClearLeftovers,
@@ -132,14 +130,6 @@ async def test_the_setting_selects_requests(scope, statuses):
 
     assert [each["result"]["status"] for each in await world.requests()] == statuses
     assert len(await world.changes()) == 1
-
-
-async def test_older_nodes_never_receive_an_envelope():
-    world = World()
-    world.node.index.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2))
-
-    assert (await world.alice.request("PUT", "/photos")).status == 200
-    assert not any(isinstance(each, Audited) for each in world.node.commits.commands)
 
 
 def test_readers_of_the_log_see_the_enclosed_command():

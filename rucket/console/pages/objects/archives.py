@@ -127,8 +127,8 @@ async def _survey(page: Page, location: ObjectLocation) -> tuple[int, int, list[
             query = {"x-rucket-usage": "unreadable", "prefix": prefix, "token": token}
             step = (await page.api.s3("GET", location.bucket, query=query)).json
             count, token = count + step["object_count"], step["next_token"]
-            unreadable_count += step.get("unreadable_count", 0)  # An older region omits the field.
-            examples += [(it["key"], _REFUSALS[it["code"]]) for it in step.get("unreadable", ())]
+            unreadable_count += step["unreadable_count"]
+            examples += [(it["key"], _REFUSALS[it["code"]]) for it in step["unreadable"]]
             if count + len(keys) > OBJECTS_MAX:
                 raise _too_large()
             if token is None:

@@ -18,7 +18,6 @@ from rucket.model.errors import (
     PreconditionFailed,
     S3Error,
 )
-from rucket.model.feature_versions import MOVES_VERSION
 from rucket.model.records import Move, VersionName
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
@@ -32,7 +31,6 @@ from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.renaming import RenameTargets, rename_object
 from rucket.service.s3.rewriting import Rewrite, commit_rewrite, concurrent_change_error
 from rucket.service.s3.versions import written_version_id
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import WriteCondition
 from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import find_object
@@ -183,7 +181,7 @@ class _Transfer:
             )
         check_keeps_null_version(snapshot, bucket, self._key)
         moved_from = None
-        if self._is_move and self._is_replicated and cluster_version(snapshot) >= MOVES_VERSION:
+        if self._is_move and self._is_replicated:
             location = source_bucket.name, self._read.source.key
             moved_from = former_name(*location, name_of(source), bucket.name)
         return source_bucket, source, Rewrite(bucket, metadata, content, moved_from)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import MalformedXML, ServerSideEncryptionConfigurationNotFoundError
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.declared_buckets import check_configuration_removal
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED
@@ -74,7 +74,7 @@ async def delete_bucket_encryption(request: S3Request, context: ServiceContext) 
     document = CUSTOMER_KEYS_BLOCKED if _retained_blocked_types(context, bucket) else None
     others = context.settings.other_regions  # They may have a default that has not arrived.
     if bucket.configurations.get(BUCKET_CONFIGURATION) != document or context.index.read(
-        lambda snapshot: are_guarantees_in_force(snapshot, others)
+        lambda snapshot: has_joined_peers(snapshot, others)
     ):
         check_configuration_removal(context.settings, bucket, BUCKET_CONFIGURATION)
         await put_configuration(context, bucket, BUCKET_CONFIGURATION, document)

@@ -20,14 +20,12 @@ from rucket.model.errors import (
 )
 from rucket.policy.bucket_policy import (
     POLICY_SIZE_BYTES_MAX,
-    check_keys_for_version,
     check_policy,
 )
 from rucket.service.authorization.acl_modes import is_public
 from rucket.service.identity.policy_principals import bind_bucket_policy, require_principals
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
-from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.bindings import shown_policy
 from rucket.wire.s3.objects import mc_anonymous
 from rucket.wire.s3.objects.object_request import bucket_of
@@ -63,7 +61,6 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
     except MaxMessageLengthExceeded as error:
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
     policy = check_policy(document, bucket.name)
-    check_keys_for_version(policy, context.index.read(cluster_version))
 
     async def store() -> None:
         bucket = bucket_of(context, request, "PutBucketPolicy")

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.model.buckets.compatibility import LIKE_S3
 from rucket.model.buckets.configurations import Tag, Tagging, TagSet
 from rucket.model.errors import AccessDenied, BucketNotEmpty, InvalidArgument
 from rucket.model.names import BUCKET_ARN_PREFIX, REGION_NAME
@@ -22,7 +21,6 @@ from rucket.service.authorization.decision import (
 )
 from rucket.service.authorization.required_actions import TAGS_IN_BODY, rules_for
 from rucket.service.authorization.visible_buckets import is_visible
-from rucket.service.node_versions import await_startup_version
 from rucket.service.s3 import buckets
 from rucket.service.s3.continuation_tokens import make_token, read_token
 from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
@@ -63,8 +61,6 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     acl, ownership = acl_of_headers(headers, context), _ownership(headers)
     _authorize_creation(request, headers, configuration.location_constraint, tags)
     check_namespace(context, request, configuration.location_constraint)
-    if context.settings.api.ignore_acls or context.settings.api.new_bucket_compatibility != LIKE_S3:
-        await await_startup_version(context)
     await buckets.create_bucket(
         context,
         request.requester,

@@ -18,7 +18,6 @@ from rucket.model.errors import (
     S3Error,
 )
 from rucket.model.records import Retention
-from rucket.service.s3.new_objects import records_released_holds
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
 from rucket.state.versions.lock_history import retention_at
@@ -99,7 +98,7 @@ async def put_object_retention(request: S3Request, context: ServiceContext) -> S
 async def get_object_legal_hold(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the legal hold status of a version."""
     metadata, _ = await context.index.resolve(_find, request, context, "GetObjectLegalHold")
-    if not metadata.legal_hold and not metadata.had_legal_hold and records_released_holds(context):
+    if not metadata.legal_hold and not metadata.had_legal_hold:
         raise NoSuchObjectLockConfiguration
     found = _LegalHold(status="ON" if metadata.legal_hold else "OFF")
     return xml_response(write_configuration(found, "LegalHold"))

@@ -90,8 +90,7 @@ class S3Request(msgspec.Struct, frozen=True):
         remote: the client's address and port.
         tls_version: the TLS version, such as ``TLSv1.3``. Empty without TLS.
         source_arn, source_account_id: the resource on whose behalf S3 itself makes the request.
-        put_guard: set for a PUT to an object, if the cluster version is new enough to track
-            authorization epochs. See `PutGuard`.
+        put_guard: set for a PUT to an object. See `PutGuard`.
         region: the region of this server.
         trail: receives the authorization decisions, for the audit log.
         owner_accounts: see `Access.owner_accounts`.

@@ -77,11 +77,11 @@ async def put(world, *keys):
 def run(monkeypatch):
     monkeypatch.setattr(held_keys, "PATIENCE_S", 0.0)
 
-    def run_story(story, version=NEWEST_CLUSTER_VERSION):
+    def run_story(story):
         world = ReplicatedWorld()
 
         async def main():
-            await commit(world, commands.RaiseClusterVersion, version)
+            await commit(world, commands.RaiseClusterVersion, NEWEST_CLUSTER_VERSION)
             await world.begin()
             await world.replicate(HERE, DestinationBucket("", THERE))
             await world.catch_up(world.follower())
@@ -107,7 +107,7 @@ def test_a_backlog_waits_for_the_peers_while_new_writes_continue(run):
     run(story)
 
 
-@pytest.mark.parametrize("cause", ["recent start", "many keys", "unfinished upgrade"])
+@pytest.mark.parametrize("cause", ["recent start", "many keys"])
 def test_the_stream_waits_if_it_may_not_defer_a_key(run, monkeypatch, cause):
     monkeypatch.setattr(held_keys, "PATIENCE_S", 1e9 * (cause == "recent start"))
     monkeypatch.setattr(held_keys, "DEFERRED_KEYS_MAX", int(cause != "many keys"))
@@ -121,7 +121,7 @@ def test_the_stream_waits_if_it_may_not_defer_a_key(run, monkeypatch, cause):
         region.region_hold = None
         assert (await region.run(), region.scopes) == (["new", "old"], set())
 
-    run(story, 7 if cause == "unfinished upgrade" else NEWEST_CLUSTER_VERSION)
+    run(story)
 
 
 def test_a_comparison_skips_undecided_keys_until_the_operator_has_decided(run):

@@ -105,7 +105,7 @@ class World:
         self.entries = []
         self.first_kept = 1
         self.gateway = replace(
-            self.node.gateway, commits=AttributedCommits(self, self.index), open_log=lambda: self
+            self.node.gateway, commits=AttributedCommits(self), open_log=lambda: self
         )
         application = make_app(self.gateway)
         self.root, self.alice, self.bob, self.nobody = (
@@ -135,11 +135,9 @@ class World:
         for key in keys:
             assert (await self.alice.request("PUT", f"/photos/{key}", b"x")).status == 200
 
-    def delivery(self, sink, target=HOOK, batch_size_max=1, *, is_minio_format=False, metrics=None):
+    def delivery(self, sink, target=HOOK, batch_size_max=1, *, metrics=None):
         gateway = self.gateway
-        encode = partial(
-            encode_message, region="eu", node_id="node", is_minio_format=is_minio_format
-        )
+        encode = partial(encode_message, region="eu", node_id="node")
         ports = FollowerPorts(self.index, self, self, gateway.tasks, gateway.clock, gateway.random)
         destination = Destination(target, sink, encode, batch_size_max, gateway.tasks)
         return NotificationDelivery(destination, ports, gateway.settings, metrics or sink)

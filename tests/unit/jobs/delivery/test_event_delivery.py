@@ -21,14 +21,12 @@ from rucket.model.errors import (
     DeliveryFailedError,
     LogPositionLostError,
 )
-from rucket.model.feature_versions import EVENT_LOSSES_VERSION
 from rucket.model.records import Content
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.state.commands import (
     DeleteObject,
     NoteStream,
     PutObject,
-    RaiseClusterVersion,
     decode_command,
 )
 from rucket.state.rules.stream_rules import stream_position
@@ -373,10 +371,7 @@ def test_a_consumer_that_lost_its_place_goes_on_where_it_can(world: _World) -> N
     assert world.lost_count == 5  # one is the position's own
 
 
-@pytest.mark.parametrize("is_finalized", [True, False])
-def test_the_next_leader_reports_a_loss_once_the_upgrade_is_finalized(world, is_finalized):
-    version = EVENT_LOSSES_VERSION - (not is_finalized)
-    world.log.committed(RaiseClusterVersion(world.log.new_id(), version))
+def test_the_next_leader_reports_a_loss(world):
     world.deliver_all()
     world.put("lost", "also lost", "kept")
     world.first = len(world.log.entries)
@@ -386,7 +381,7 @@ def test_the_next_leader_reports_a_loss_once_the_upgrade_is_finalized(world, is_
     world.deliver_all()
 
     assert lost_s > 0
-    assert world.last_loss_s == (lost_s if is_finalized else 0)
+    assert world.last_loss_s == lost_s
 
 
 def test_a_position_of_an_earlier_release_is_taken_along(world: _World) -> None:

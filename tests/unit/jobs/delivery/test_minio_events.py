@@ -45,7 +45,7 @@ async def test_tagging_counts_as_creation_and_never_describes_a_later_object():
 
     assert replaced["eventName"] == current["eventName"] == "s3:ObjectCreated:DeleteTagging"
     assert [each["s3"]["object"].get("size") for each in (replaced, current)] == [None, 1]
-    assert len((await world.delivered(QUEUE, is_minio_format=True)).records) == 2
+    assert len((await world.delivered(QUEUE)).records) == 2
 
 
 async def test_an_expiration_is_a_removal_under_either_rule():

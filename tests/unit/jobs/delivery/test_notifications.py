@@ -17,7 +17,6 @@ from rucket.model.records import Content
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import (
-    Attributed,
     MergeVersion,
     PutBucketConfiguration,
     RaiseClusterVersion,
@@ -59,18 +58,6 @@ async def test_a_message_names_the_requester_the_rule_and_the_object():
     assert record["s3"]["bucket"]["ownerIdentity"] == {"principalId": ALICE.canonical_id}
     described = record["s3"]["object"]
     assert (described["key"], described["size"]) == ("a/red+flower%2B%C3%A9.jpg", 3)
-
-
-async def test_the_legacy_minio_format_has_minios_envelope_and_names():
-    world = World()
-    await world.configure(rule())
-    await world.put("a/b%20c")
-
-    ((message,),) = (await world.delivered(is_minio_format=True)).batches
-
-    assert (message["EventName"], message["Key"]) == ("s3:ObjectCreated:Put", "photos/a/b c")
-    assert message["Records"][0]["eventName"] == "s3:ObjectCreated:Put"
-    assert message["Records"][0]["userIdentity"] == {"principalId": "alice"}
 
 
 async def test_each_kind_of_change_has_the_name_that_s3_gives_it():
@@ -289,21 +276,6 @@ async def test_a_restored_index_delivers_only_new_events():
     sink = await world.delivered()
 
     assert (sink.keys, sink.counts["lost"]) == (["after"], 0)
-
-
-async def test_nothing_new_is_stored_before_the_upgrade_is_finished():
-    world = World()
-    with world.index.transaction() as transaction:
-        transaction.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2, "big"))
-
-    refused = await world.configure(rule())
-    await world.put("a")
-    await world.delivered()
-
-    assert "cluster version 5" in refused.xml.findtext("Message")
-    assert (await world.configure()).status == 200
-    assert not any(isinstance(each, Attributed) for each in world.node.commits.commands)
-    assert target_positions(world.index) == {}
 
 
 async def test_rules_from_a_finalized_region_take_effect_with_the_finalization():

@@ -11,7 +11,6 @@ import pytest
 from rucket.jobs.delivery.notification_retries import NotificationRetries
 from rucket.model.errors import DeliveryFailedError, MessageRejectedError
 from rucket.ports.index import Table
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.inspection.row_contents import decode_row
 from tests.simulation.outside import check_order_per_key
 from tests.unit.jobs.delivery.notification_world import HOOK, Sink, World, rule
@@ -146,11 +145,8 @@ async def test_a_full_store_blocks_the_target_and_loses_nothing():
     assert sorted(world.consumer.keys) == ["a", "bad1", "bad2"]
 
 
-@pytest.mark.parametrize(("version", "limit"), [(5, 1 << 20), (6, 0)])
-async def test_nothing_is_set_aside_before_finalization_or_if_disabled(version, limit):
-    world = await Scenario().start("bad", "a", set_aside_bytes_max=limit)
-    with world.index.transaction() as transaction:
-        transaction.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+async def test_nothing_is_set_aside_if_the_limit_is_zero():
+    world = await Scenario().start("bad", "a", set_aside_bytes_max=0)
     await world.run()
 
     assert (world.consumer.keys, world.rows) == ([], [])

@@ -61,7 +61,7 @@ class Registry(list):
 class Server(World):
     """A server that starts with key 1. Its watch and its job run only when a test calls them."""
 
-    def __init__(self, version=6):
+    def __init__(self, version=NEWEST_CLUSTER_VERSION):
         super().__init__()
         self.registry = Registry()
         self.apply(c.RaiseClusterVersion, version)
@@ -162,7 +162,7 @@ def test_a_key_is_retired_only_when_no_row_uses_it_although_rows_move(seed):
     for name in names:
         for kind in KINDS:
             assert isinstance(server.write(kind, name, 1), Committed)
-    server.apply(c.RaiseClusterVersion, 6)
+    server.apply(c.RaiseClusterVersion, NEWEST_CLUSTER_VERSION)
     server.restart(2, 1)
 
     for _ in range(120):
@@ -252,7 +252,7 @@ def test_a_key_is_not_used_until_it_is_the_first_key_of_every_node():
 
 
 def test_a_part_copy_encrypts_its_upload_with_the_active_key_during_a_rotation():
-    server = Server(NEWEST_CLUSTER_VERSION)
+    server = Server()
     server.add_nodes(one=(OLD,), two=(OLD,))
     server.run(put(server, "source", b"data"))
     template = ObjectMetadata(bytes(16), 0, 0, "", OWNER_ID)
@@ -295,21 +295,6 @@ def test_nothing_is_encrypted_while_a_node_has_no_key():
     with pytest.raises(ServiceUnavailable, match="not active on all nodes"):
         server.run(put(server, "key", b"x" * 5000))
     assert server.is_at_rest()
-
-
-def test_a_rotation_waits_until_the_upgrade_is_finalized():
-    server = Server(version=5)
-    server.restart(2, 1, initial=OLD)
-    server.run(put(server, "key", b"data"))
-    command_count = len(server.commits.commands)
-
-    assert not any(server.step() for _ in range(5))
-
-    assert len(server.commits.commands) == command_count
-    assert server.actual_usage() == {OLD: 1}
-    report = server.run(list_master_keys(server.gateway))
-    assert {(key.state, key.rows) for key in report.keys} == {("unknown", None)}
-    assert report.waiting_for == "the upgrade to be finalized"
 
 
 def test_a_node_without_a_key_that_its_peers_use_is_not_ready():

@@ -46,8 +46,8 @@ class Store:
 
         monkeypatch.setattr(lifecycle_job, "list_versions", list_page)
 
-    async def fill(self, version=7, versioning="", keys=KEYS):
-        self.site = await self.sites.add(version=version)
+    async def fill(self, versioning="", keys=KEYS):
+        self.site = await self.sites.add()
         self.bucket = await SiteBucket(self.site).create(versioning)
         for key in keys:
             row = self.bucket.info.bucket_id, key, METADATA, Content(b"x")
@@ -137,14 +137,13 @@ async def test_a_pass_that_resumes_within_a_key_keeps_the_newest_versions(store)
     assert len(await store.bucket.versions()) == 3 + 3 + 1
 
 
-@pytest.mark.parametrize("version", [6, 7])
-async def test_a_held_pass_continues_and_stores_progress_only_from_version_7(store, version):
-    await store.fill(version)
+async def test_a_held_pass_continues_and_stores_its_progress(store):
+    await store.fill()
     await store.set_rules(("", LATER))
     job = store.start()
     await store.step(job, "c/3", HeldError(HoldReason.NO_QUORUM, "the leader is unknown"))
 
-    assert bool(store.notes()) == (version == 7)
+    assert store.notes()
     assert await store.step(job) == ["c/2", "c/3", "d"]
 
 

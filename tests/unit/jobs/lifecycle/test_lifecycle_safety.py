@@ -131,8 +131,8 @@ async def set_comparison(home, inbound):
     await commit_notes(home.site.gateway, PAIRS["other"].update(PairState(inbound=inbound)))
 
 
-async def standalone(sites, versioning, version=6, **actions):
-    bucket = await SiteBucket(await sites.add(version=version)).create(versioning)
+async def standalone(sites, versioning, **actions):
+    bucket = await SiteBucket(await sites.add()).create(versioning)
     await set_rule(bucket, **actions)
     return bucket
 
@@ -155,10 +155,9 @@ def lifecycle(bucket, link=None, before_commit=None, observer=None):
     return LifecyclePass(context, observer, 1, regions=[link] if link else [], region_tasks=link)
 
 
-@pytest.mark.parametrize("version", [5, 6])
 @pytest.mark.parametrize("fault", ["", "old release"])
-async def test_a_rule_that_another_region_removed_is_not_applied(sites, version, fault):
-    home, other, link = await two_regions(sites, "", version, **EXPIRE)
+async def test_a_rule_that_another_region_removed_is_not_applied(sites, fault):
+    home, other, link = await two_regions(sites, "", **EXPIRE)
     name, link.fault = await home.put(), fault
     await set_rule(other)
 
@@ -261,13 +260,6 @@ async def test_a_change_just_before_the_commit_cancels_an_expiration(sites, vers
     assert bucket.current() is not None
 
 
-async def test_new_tags_cancel_an_expiration_before_finalization(sites):
-    bucket = await standalone(sites, "", 5, **EXPIRE)
-    await bucket.put()
-
-    assert await lifecycle(bucket, before_commit=bucket.tag).run() == 0
-
-
 @pytest.mark.parametrize(("keep_count", "deleted"), [(0, 1), (2, 1), (2, 2), (2, 3)])
 async def test_a_noncurrent_version_that_moves_up_is_kept(sites, keep_count, deleted):
     rule = c.NoncurrentVersionExpiration(noncurrent_days=1, newer_noncurrent_versions=keep_count)
@@ -300,9 +292,8 @@ async def test_removing_the_rule_cancels_the_abort_of_an_upload(sites):
     assert await lifecycle(bucket).run() == 1
 
 
-@pytest.mark.parametrize("version", [5, 6])
-async def test_a_marker_that_overtook_an_older_version_is_kept(sites, version):
-    home, other, link = await two_regions(sites, "Enabled", version, **MARKERS)
+async def test_a_marker_that_overtook_an_older_version_is_kept(sites):
+    home, other, link = await two_regions(sites, "Enabled", **MARKERS)
     await other.put()
     await home.receive(other.message(await other.delete()))
 

@@ -66,20 +66,3 @@ async def test_a_failed_probe_stops_the_import(stores):
 
     assert "InternalError" in (await stores.run()).error
     assert (await stores.request("HEAD", "")).status == 404
-
-
-@pytest.mark.parametrize("is_refused", [False, True])
-async def test_an_older_server_gets_the_modes_through_its_admin_api(stores, is_refused):
-    handle = stores._handle
-
-    async def handle_as_before(method, target, headers, body):
-        if b'"modes"' in body:
-            return error(400, "InvalidRequest", "The import request is malformed: `modes`")
-        if is_refused and target.endswith("ignore-acls"):
-            return error(403, "AccessDenied")
-        return await handle(method, target, headers, body)
-
-    stores._handle = handle_as_before
-    for _ in range(1 + is_refused):
-        assert (await stores.run(finishes=True)).finished != is_refused
-    assert await _behaviour(stores) == (is_refused, False)

@@ -283,21 +283,6 @@ async def test_a_user_with_two_keys_is_reported_and_does_not_block_the_start(
     assert "AccessKeysPerUser" in caplog.text
 
 
-async def test_an_unfinished_upgrade_delays_the_declarations_but_not_readiness(
-    sites: Sites, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(startup, "_SLOW_POLL_INTERVAL_S", 0)
-    site, ready = await sites.add(version=4), asyncio.Event()
-    task = asyncio.create_task(startup.apply_at_startup(site.gateway, _declared(), [], ready.set))
-
-    await ready.wait()
-    assert find_bucket(site.index, "photos") is None
-    await site.finish_upgrade()
-    await task
-
-    await _assert_complete(site.gateway)
-
-
 class _Peer:
     """The region eu, whose last change to a permission has the timestamp 20."""
 

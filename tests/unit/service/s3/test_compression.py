@@ -15,7 +15,6 @@ import zstandard
 
 from rucket.model.buckets.compression import DefaultCompression
 from rucket.model.errors import BadDigest, CorruptionError, IncompleteBody, StorageFullError
-from rucket.model.feature_versions import COMPRESSION_VERSION
 from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Compression, Conflict, Content, Extent, VersionName
 from rucket.service.compressed_extents import FRAME_SIZE_BYTES, CompressedData
@@ -35,7 +34,7 @@ from rucket.service.s3.multipart import (
 from rucket.service.s3.new_objects import metadata_of
 from rucket.service.s3.objects import Deletion, delete_object, open_object, put_object
 from rucket.service.upload_memory import UploadMemory
-from rucket.state.commands import RaiseClusterVersion, WriteCondition
+from rucket.state.commands import WriteCondition
 from rucket.state.compression_totals import CompressionTotals, compression_totals
 from rucket.state.rows import CONFLICT, CONTENT
 from rucket.state.versions.object_versions import name_of
@@ -59,9 +58,8 @@ def noise(size_bytes):
     return random.Random(size_bytes).randbytes(size_bytes)
 
 
-def new_world(encryption=NO_ENCRYPTION, default=EVERYTHING, version=COMPRESSION_VERSION):
+def new_world(encryption=NO_ENCRYPTION, default=EVERYTHING):
     world = World(encryption=encryption)
-    world.commits.apply(RaiseClusterVersion(bytes(16), version))
     use_default(world, default)
     return world
 
@@ -339,14 +337,6 @@ def test_a_frame_that_declares_more_than_its_share_is_not_decompressed():
 
     with pytest.raises(CorruptionError, match="instead of 5000"):
         data.open(world.blobs, 5000).read(0, 5000)
-
-
-def test_nothing_is_compressed_before_the_upgrade_is_finalized():
-    world = new_world(version=COMPRESSION_VERSION - 1)
-
-    world.run(put(world, "key", text(MIB)))
-
-    assert not content_of(world).is_compressed
 
 
 def test_rows_of_uncompressed_objects_keep_their_released_bytes():

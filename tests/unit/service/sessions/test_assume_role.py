@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from rucket.ports.index import Table
-from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.service.sessions.store import READ_ONLY, Store, members, policy, reading
 
 EVERYTHING = policy({"Action": "*", "Resource": "*"})
@@ -284,9 +283,5 @@ def test_parameters_may_be_in_the_query_as_for_minio(store: Store) -> None:
     assert twice.code == "ValidationError"
 
 
-def test_sessions_need_a_signature_and_a_finished_upgrade(store: Store) -> None:
+def test_sessions_need_a_signature(store: Store) -> None:
     assert store.nobody.call("AssumeRole").code == "MissingAuthenticationToken"
-    store.node.index.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2))
-
-    assert store.root.call("GetSessionToken").code == "InvalidRequest"
-    assert store.exchange(store.id_token()) == "InvalidRequest"

@@ -35,7 +35,7 @@ class AuditLog:
         self.store, self.batches, self.served, self.errors = store, [], [], []
         self.dropped_count = 0
         node = store.node
-        commits = AuditedCommits(node.commits, node.index, ("file",))
+        commits = AuditedCommits(node.commits, ("file",))
         store.gateway = gateway = replace(store.gateway, commits=commits)
         self.queue = RequestQueue(self, self, node.tasks, 1 << 24)
         self.delivery = AuditDelivery(gateway, "file", self, self, node.tasks)

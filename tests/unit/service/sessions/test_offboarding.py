@@ -4,8 +4,6 @@ import json
 
 import pytest
 
-from rucket.ports.index import Table
-from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.service.sessions.store import ISSUER, Caller, policy, reading
 
 KEYS = "/_admin/v1/service-keys"
@@ -197,11 +195,10 @@ def test_revoking_a_subject_that_never_signed_in_is_reported(store):
     assert person.get() == "ok"
 
 
-def test_a_revocation_also_ends_sessions_that_predate_the_record_of_subjects(store):
-    store.node.index.put(Table.META, CLUSTER_VERSION, (8).to_bytes(2))
-    person = store.sign_in(store.id_token())
-    assert store.revoke(issuer=ISSUER, subject="unknown") == 200
-    store.node.index.put(Table.META, CLUSTER_VERSION, (9).to_bytes(2))
+def test_a_revocation_also_ends_sessions_that_predate_the_record_of_subjects(store, monkeypatch):
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("rucket.service.sessions.revocation.is_subject", lambda _: False)
+        person = store.sign_in(store.id_token())
 
     assert store.revoke(issuer=ISSUER, subject="ada") == 404
 

@@ -5,10 +5,8 @@ from urllib.parse import unquote
 
 import pytest
 
-from rucket.ports.index import Table
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket, DeclaredUser
-from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.service.sessions.store import Caller, policy, reading
 
 DENIED = "AccessDenied"
@@ -133,14 +131,6 @@ def test_a_restart_does_not_give_a_declared_grant_to_a_successor(store, caplog):
     assert "differs" not in caplog.text
     assert start("first") == DENIED
     assert "differs" in caplog.text
-
-
-def test_nothing_is_recorded_before_the_upgrade_is_finalized(store):
-    store.node.index.put(Table.META, CLUSTER_VERSION, (8).to_bytes(2))
-    delete_user(store, "ann", store.user("ann"))
-    ann, document = store.user("ann"), grant(arn_of(store, "user/ann"))
-
-    assert [put_policy(store, document), ann.get(), stored_policy(store)] == ["ok", "ok", document]
 
 
 def test_a_successor_is_shown_the_prefixes_that_it_has_been_granted(store):

@@ -8,10 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.policy.wildcards import Pattern
-from rucket.ports.index import Table
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.rows import find_bucket
 from rucket.wire.app import make_app
 from tests.unit.in_process_client import Client
@@ -63,7 +61,6 @@ def runs_as(store):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("version", [5, 6])
 @pytest.mark.parametrize(
     ("statements", "prefix", "code"),
     [
@@ -81,14 +78,13 @@ def runs_as(store):
         ([{"Action": "s3:*", "NotResource": "arn:aws:s3:::copy/b/*"}], "", DENIED),
     ],
 )
-def test_a_rule_needs_permission_for_its_whole_prefix(store, version, statements, prefix, code):
-    store.node.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+def test_a_rule_needs_permission_for_its_whole_prefix(store, statements, prefix, code):
     ann = store.user("ann", policy(OWN, PASS_ROLE, *statements))
 
     assert put_rule(ann, prefix=prefix) == code
     if code == "ok":
         assert is_replicated(store, f"{prefix}1")
-        assert runs_as(store).endswith("user/ann") == (version == 6)
+        assert runs_as(store).endswith("user/ann")
 
 
 @given(st.text("ab*?", max_size=5), st.text("ab", max_size=3), st.text("ab", max_size=3))

@@ -2,9 +2,8 @@
 
 import pytest
 
-from rucket.ports.index import Table
+from rucket.service.sessions import delegations
 from rucket.service.sessions.key_rotation import SessionKeys
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import PutEntities
 from tests.unit.service.sessions.deferred_work import allow, create_versioned, put_rule, replicate
 from tests.unit.service.sessions.store import policy
@@ -16,17 +15,23 @@ def is_replicated(store, key):
     return store.root.request("GET", f"/copy/{key}").code == "ok"
 
 
-def set_version(store, version):
-    store.node.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+def put_earlier_rule(session):
+    """Stores a rule as releases before 0.7.0 did, without the revocations of its session."""
+
+    def without_revocations(*arguments, **fields):
+        return delegation_type(*arguments, **fields | {"revocations": ()})
+
+    delegation_type = delegations.Delegation
+    with pytest.MonkeyPatch.context() as earlier_release:
+        earlier_release.setattr(delegations, "Delegation", without_revocations)
+        return put_rule(session)
 
 
-@pytest.mark.parametrize("stored_in_version", [8, 9])
-def test_revoking_all_sessions_stops_the_rules_that_run_as_a_session(store, stored_in_version):
+@pytest.mark.parametrize("put", [put_earlier_rule, put_rule])
+def test_revoking_all_sessions_stops_the_rules_that_run_as_a_session(store, put):
     create_versioned(store.root, "own", "copy")
     role = store.role("job", policy(allow("*")))
-    set_version(store, stored_in_version)
-    assert put_rule(store.root.session(RoleArn=role)) == "ok"
-    set_version(store, 9)
+    assert put(store.root.session(RoleArn=role)) == "ok"
     assert is_replicated(store, "before")
 
     assert store.revoke(all=True) == 200
@@ -94,9 +99,8 @@ def test_a_session_whose_id_has_no_checksum_is_still_revoked(store, monkeypatch)
 def test_repeating_a_rule_from_before_the_upgrade_makes_it_revocable(store):
     create_versioned(store.root, "own", "copy")
     role = store.role("job", policy(allow("*")))
-    for version in (8, 9):
-        set_version(store, version)
-        assert put_rule(store.root.session(RoleArn=role)) == "ok"
+    for put in (put_earlier_rule, put_rule):
+        assert put(store.root.session(RoleArn=role)) == "ok"
 
     assert store.revoke(role_arn=role) == 200
 

@@ -47,8 +47,8 @@ def _give_sealing_key(site: Site, key: bytes) -> None:
     site._outgoing = OutgoingChanges(site._name, site.index, site.node.blobs, NO_ENCRYPTION, key)
 
 
-async def _two_regions(sites: Sites, version: int = 5) -> tuple[Site, Site, _Region]:
-    eu, us = await sites.add("eu"), await sites.add("us", version)
+async def _two_regions(sites: Sites) -> tuple[Site, Site, _Region]:
+    eu, us = await sites.add("eu"), await sites.add("us")
     _give_sealing_key(us, b"u" * 32)
     link = _Region(us)
     eu.gateway = replace(eu.gateway, peer_regions={"us": link})
@@ -89,19 +89,15 @@ async def test_the_first_token_works_at_once_in_a_region_with_another_sealing_ke
         assert material not in row
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-async def test_no_token_is_issued_until_every_region_has_the_first_key(
-    sites: Sites, *, is_upgraded: bool
-) -> None:
-    eu, us, link = await _two_regions(sites, 5 if is_upgraded else 4)
-    link.is_down = is_upgraded
+async def test_no_token_is_issued_until_every_region_has_the_first_key(sites: Sites) -> None:
+    eu, us, link = await _two_regions(sites)
+    link.is_down = True
 
     for _ in range(3):
         with pytest.raises(ServiceUnavailable, match="region us"):
             await _issue(eu)
 
     link.is_down = False
-    await us.finish_upgrade()
     assert _works(us, await _issue(eu))
     assert len(eu.index.scan(Table.ENTITIES, b"", None, 100)) == 1
 

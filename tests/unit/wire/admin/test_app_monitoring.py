@@ -183,14 +183,12 @@ async def test_a_frozen_node_does_not_hold_up_the_response(tmp_path, monkeypatch
         thawed.set()
 
 
-async def test_an_older_release_and_an_outdated_status_are_unknown(tmp_path) -> None:
+async def test_an_outdated_status_is_unknown(tmp_path) -> None:
     region = Region(tmp_path)
     region.advance()
-    region.two.monitoring = lambda _query: None
-    assert await region.states() == ["unknown", "healthy", "unknown", "healthy"]
 
-    region.advance(70, region.one)
-    assert await region.states() == ["critical", "healthy", "unknown", "unknown"]
+    region.advance(70, region.one, region.two)
+    assert await region.states() == ["critical", "healthy", "healthy", "unknown"]
     assert await region.problems() == ["Node three is not reporting its status"]
 
 

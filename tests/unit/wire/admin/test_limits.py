@@ -16,9 +16,6 @@ from rucket.service.admin import limits
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import UserRequest
-from rucket.service.region_support import PEER_VERSION, REGION_STREAM_PREFIX
-from rucket.state.commands import NoteStream
-from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.iam.user_facts import LIMIT_KINDS
 from rucket.state.regions.entities import kind_prefix
 from rucket.state.rows import prefix_end
@@ -75,8 +72,8 @@ def _iam(site):
     return Iam(site.gateway, ALICE.access_key_id, ALICE.secret_access_key)
 
 
-async def _store(sites, name="", version=9):
-    site = await sites.add(name, version)
+async def _store(sites, name=""):
+    site = await sites.add(name)
     await Client(make_app(site.gateway), ALICE).request("PUT", "/data")
     await user_administration.create_user(site.gateway, UserRequest("team"), None)
     await _iam(site).CreateUser(UserName="app")
@@ -220,33 +217,6 @@ async def test_the_listings_continue_across_pages(sites, monkeypatch):
     assert "`after` is invalid" in await admin.error("GET", "rate-limits?after=x")
 
 
-async def test_nothing_is_accepted_before_the_upgrade_is_finalized(sites):
-    admin = await _store(sites, version=8)
-
-    for path, (field, value) in _SETTINGS.items():
-        assert "upgrade is finalized" in await admin.error("PUT", path, **{field: value})
-    await admin.site.finish_upgrade()
-    await admin.set_all()
-
-
-async def test_an_older_region_is_reported_and_gets_the_limits_after_its_upgrade(sites):
-    eu, us = await _store(sites, "eu"), _Admin(await sites.add("us", 8))
-    await eu.site.commit(
-        NoteStream, f"{REGION_STREAM_PREFIX}other", None, (PEER_VERSION.update(8),)
-    )
-    await eu.set_all()
-
-    await settle(eu.site, us.site)
-    assert (await eu.ok("GET", "users/team/rate-limits"))["outdated_regions"] == ["other"]
-    assert (await us.ok("GET", "users/team/rate-limits"))[_RATE] is None
-    await user_administration.update_user(us.gateway, "team", "Team", None)
-    await settle(us.site, eu.site)
-    await us.site.finish_upgrade()
-    await eu.site.sync_fully(us.site)
-
-    assert await eu.values() == await us.values() == _SETTINGS
-
-
 @pytest.mark.parametrize("seed", range(3))
 async def test_the_last_of_concurrent_changes_wins_in_both_regions(sites, seed):
     chance = random.Random(seed)
@@ -267,10 +237,14 @@ async def test_the_last_of_concurrent_changes_wins_in_both_regions(sites, seed):
     assert await eu.values() == await us.values() == expected
 
 
+async def test_a_response_has_the_field_that_the_previous_command_line_requires(sites):
+    admin = await _store(sites)
+
+    assert (await admin.ok("GET", "users/team/rate-limits"))["outdated_regions"] == []
+
+
 async def test_a_restore_brings_back_every_setting(sites):
     source, target = await _store(sites), _Admin(await sites.add())
-    await source.ok("PUT", "buckets/data/rate-limits", read_requests_per_s=1)
-    assert required_cluster_version(source.site.index) == 9
     await source.set_all()
 
     await target.site.restore(source.site)

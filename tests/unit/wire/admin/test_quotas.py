@@ -8,9 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.ports.index import Table
 from rucket.state.buckets import quota_counters
-from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.in_process_client import Transfer
 from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.form_parts import HEADERS, field
@@ -169,13 +167,3 @@ async def test_invalid_limits_are_refused(body: bytes) -> None:
     await setting.alice.request("PUT", "/bucket")
 
     assert (await setting.root.request("PUT", _QUOTA, body)).status == 400
-
-
-async def test_a_quota_needs_a_finished_upgrade() -> None:
-    setting = Setting()
-    await setting.alice.request("PUT", "/bucket")
-    setting.node.index.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2))
-
-    response = await setting.root.request("PUT", _QUOTA, b'{"max_bytes": 1}')
-
-    assert b"until the upgrade is finalized" in response.body

@@ -146,12 +146,6 @@ async def test_an_invalid_key_changes_nothing(sites: Sites, fields):
     assert site.index.scan(Table.ENTITIES, b"", None, 1) == []
 
 
-async def test_keys_need_the_finished_upgrade(sites: Sites):
-    answer = await configured(await sites.add("", 4), ROOT).send("POST", KEYS, {})
-
-    assert (answer.status, b"Finalize the upgrade" in answer.body) == (400, True)
-
-
 @pytest.mark.parametrize("query", ["user=alice", "all=true"])
 async def test_pages_contain_every_key_once_and_no_secret(sites: Sites, query):
     root = configured(await sites.add(), ROOT)

@@ -10,17 +10,19 @@ from urllib.parse import unquote
 import pytest
 
 from rucket.model.errors import NoSuchEntity
+from rucket.model.records import IamUser, User
 from rucket.ports.index import Table
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.identity import iam as iam_users
 from rucket.service.identity import iam_records, user_administration
 from rucket.service.identity.principals import resolve_role
 from rucket.service.identity.service_keys import KeyProperties, create_service_key
-from rucket.service.identity.users import find_credentials
-from rucket.state.commands import ConvertUsers, DeleteIamUser, PutEntities
+from rucket.service.identity.users import find_credentials, find_requester
+from rucket.state.commands import ConvertUsers, DeleteIamUser, PutEntities, PutUser
 from rucket.state.iam import kinds, quotas
 from rucket.state.iam.user_facts import MEMBERSHIP
 from rucket.state.outcomes import Rejected
+from rucket.state.rows import qualified_user_name
 from rucket.state.rules import user_conversion
 from rucket.wire.iam import api
 from tests.unit.fakes import ALICE, BOB, ROOT
@@ -502,20 +504,18 @@ async def test_an_account_with_the_id_of_a_deleted_one_has_no_records(
     assert site.problems() == []
 
 
-async def test_records_wait_for_the_upgrade_which_indexes_existing_users(
+async def test_the_upgrade_indexes_existing_users(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(user_conversion, "USERS_PER_BATCH", 2)
     site = await sites.add(version=4)
     iam = Iam(site.gateway)
+    root = find_requester(site.gateway, ROOT.name)
     for name in "abcde":
-        await iam.CreateUser(UserName=name)
+        full_name = qualified_user_name(root.account_id, name)
+        user = User(full_name, f"AIDA{name.upper()}", name, iam=IamUser(root.canonical_id, name))
+        await site.commit(PutUser, user)
         await iam.AttachUserPolicy(UserName=name, PolicyArn=S3_FULL)
-    assert await iam.error_of("CreateGroup", GroupName="g") == "InvalidRequest"
-    assert (
-        await iam.error_of("CreateUser", UserName="f", PermissionsBoundary=S3_FULL)
-        == "InvalidRequest"
-    )
     assert site.index.scan(Table.IAM_LINKS, b"", None, 1) == []
 
     await site.finish_upgrade()

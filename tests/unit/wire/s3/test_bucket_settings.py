@@ -1,17 +1,20 @@
 """Bucket settings wait for their cluster version, and their checks hold when they are stored."""
 
 import dataclasses
+from contextlib import nullcontext
 
 import pytest
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
+from rucket.model.bucket_settings import BUCKET_SETTINGS
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
+from rucket.model.errors import InvalidRequest
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.ports.index import Table
 from rucket.service.commits import store_notes
 from rucket.service.region_support import PEER_VERSION
+from rucket.service.s3.setting_rules import require_support
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION
-from rucket.wire.app import make_app
-from tests.unit.fakes import ROOT, SETTINGS
-from tests.unit.in_process_client import Client
+from tests.unit.fakes import SETTINGS
 from tests.unit.wire.app_setting import Setting
 
 _ABAC = "/data?abac", b"<AbacStatus><Status>Enabled</Status></AbacStatus>", {}
@@ -59,26 +62,24 @@ def _before_next_commit(setting, monkeypatch, request):
     monkeypatch.setattr(commits, "commit", overtaken)
 
 
-async def test_the_abac_switch_is_refused_until_the_upgrade_is_finalized():
-    setting = await _setting(GUARANTEES_VERSION - 1)
+async def test_declared_limits_are_refused_until_the_upgrade_is_finalized():
+    gateway = (await _setting(DECLARED_ACCESS_VERSION - 1)).node.gateway
 
-    response = await setting.root.request("PUT", *_ABAC)
+    with pytest.raises(InvalidRequest, match="until the upgrade is finalized"):
+        require_support(gateway, [DECLARED_LIMITS])
+    require_support(gateway, BUCKET_SETTINGS.keys() - {DECLARED_LIMITS})
 
-    assert b"until the upgrade is finalized" in response.body
-    assert (await setting.root.request("PUT", "/data?tagging", _TAGS)).status == 204
 
-
-@pytest.mark.parametrize(("peer_version", "status"), [(0, 200), (8, 400), (9, 200)])
+@pytest.mark.parametrize(("peer_version", "is_refused"), [(0, False), (9, True), (10, False)])
 async def test_an_access_setting_is_refused_while_another_region_would_ignore_it(
-    peer_version, status
+    peer_version, is_refused
 ):
     setting = await _setting()
     gateway = setting.node.with_settings(dataclasses.replace(SETTINGS, other_regions=("far",)))
     await store_notes(gateway, "geo/far", PEER_VERSION.update(peer_version))
 
-    response = await Client(make_app(gateway, setting.records), ROOT).request("PUT", *_ABAC)
-
-    assert response.status == status, response.body
+    with pytest.raises(InvalidRequest, match="region far") if is_refused else nullcontext():
+        require_support(gateway, [DECLARED_LIMITS])
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from rucket.model.records import Content, Stream
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.authorization.admin_actions import IMPORT_OBJECTS, authorize_admin_action
 from rucket.service.authorization.decision import ChangedKey
-from rucket.service.imports.control import check_supports_imports, control_import
+from rucket.service.imports.control import control_import
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.passes import ImportPass
 from rucket.service.imports.uploads import find_pieces, upload_template
@@ -199,8 +199,6 @@ def _authorized_bucket(request: S3Request, context: ServiceContext) -> BucketInf
     authorize_admin_action(
         context.settings, access_of(request, IMPORT_OBJECTS), request.bucket or ""
     )
-    # After NoSuchBucket, the client would create a bucket that cannot ignore ACLs yet.
-    check_supports_imports(context)
     return context.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))
 
 

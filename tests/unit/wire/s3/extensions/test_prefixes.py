@@ -9,7 +9,6 @@ from rucket.model.records import Content, ObjectMetadata
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import emptying, prefix_usage
 from rucket.service.s3.buckets import existing_bucket
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import MergeVersion
 from tests.simulation.geo.coordinated import completion
 from tests.support.object_import import version
@@ -238,14 +237,6 @@ def test_the_requester_must_be_allowed_to_list_the_prefix(
     assert call(user, *operation, prefix="a/")["next_token"] is None
     for caller in (user, store.bob, store.nobody):
         assert call(caller, *operation, prefix="b/") == "AccessDenied"
-
-
-def test_emptying_waits_for_the_cluster_version_that_knows_revisions(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(emptying, "REVISIONS_VERSION", NEWEST_CLUSTER_VERSION + 1)
-    assert call(store.root, *_EMPTY) == "InvalidRequest"
-    assert call(store.root, *_USAGE)["object_count"] == 2
 
 
 @pytest.mark.parametrize(

@@ -104,17 +104,6 @@ def test_the_mode_survives_rewriting_the_ownership_controls_and_a_transfer(store
     assert json.loads(moved.answer.body)["acls"] == "ignored"
 
 
-def test_uploads_stay_private_before_the_upgrade_is_finalized(store, monkeypatch):
-    for module in ("s3.buckets", "node_versions"):
-        monkeypatch.setattr(f"rucket.service.{module}.cluster_version", lambda _: 5)
-    store.restart(api=ApiBehavior(ignore_acls=True))
-    for target in ("/new", "/new/a"):
-        assert _send(store.root, "PUT", target, _PUBLIC).status == 200
-        assert store.nobody.request("GET", target).code == "AccessDenied"
-    assert _summary(store, "new") == ("enabled", False, False)
-    assert store.root.request("POST", _CONVERT).answer.status == 400
-
-
 def test_only_the_owner_reads_anonymous_uploads_to_a_declared_bucket(store):
     declarations = Declarations((_declared("inbox", "upload"), _declared("site", "download")))
     store.runner.run(apply_declarations(store.gateway, declarations))

@@ -50,16 +50,6 @@ def test_only_new_buckets_get_the_behaviors_and_they_keep_them(store):
             assert set(_uploads_after(store, 25, bucket)) == set(uploads)
 
 
-def test_nothing_is_recorded_before_the_upgrade_is_finalized(store, monkeypatch):
-    for module in ("s3.buckets", "node_versions"):
-        monkeypatch.setattr(f"rucket.service.{module}.cluster_version", lambda _: 5)
-    store.restart(api=_BOTH)
-    store.root.request("PUT", "/new")
-    store.root.request("PUT", "/new//x", b"x")
-    assert store.root.request("GET", "/new")["Key"] == "/x"
-    assert store.root.request("PATCH", _PATH, b"{}").answer.status == 400
-
-
 @pytest.mark.parametrize("spelling", ["/{}/1", "//{}//1", "%2F{}/1"])
 @pytest.mark.parametrize(("folder", "expected"), [("a", "ok"), ("b", "AccessDenied")])
 def test_policies_apply_to_the_stored_key(store, spelling, folder, expected):

@@ -156,15 +156,20 @@ async def test_an_owner_cannot_restore_a_service_key_from_another_region(
     assert [await key.at(site.gateway).status("GET") for site in (eu, us)] == [403, 403]
 
 
-async def test_only_an_administrator_enables_a_key_that_was_disabled_before_the_upgrade(sites):
-    site = await sites.add(version=5)
+async def test_only_an_administrator_enables_a_key_that_was_disabled_before_the_upgrade(
+    sites, monkeypatch
+):
+    site = await sites.add()
     root, alice = configured(site, ROOT), configured(site, ALICE)
     key = await alice.new_key()
     path = f"{KEYS}/{key.key_id}"
-    await root.json("PATCH", path, {"disabled": True})
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(
+            "rucket.service.identity.service_keys._party_writes", lambda *_, **__: []
+        )
+        await root.json("PATCH", path, {"disabled": True})
     assert await alice.status("PATCH", path, {"disabled": False}) == 403
 
-    await site.finish_upgrade()
     await alice.json("PATCH", path, {"disabled": True})
 
     assert await alice.status("PATCH", path, {"disabled": False}) == 403

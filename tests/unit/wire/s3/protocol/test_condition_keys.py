@@ -9,8 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from rucket.model.errors import MalformedPolicy
-from rucket.policy.bucket_policy import check_keys_for_version, check_policy
+from rucket.policy.bucket_policy import check_policy
 from rucket.policy.condition_keys import (
     ABSENT_KEYS,
     ABSENT_TAG_KEYS,
@@ -210,13 +209,3 @@ async def test_a_condition_on_the_tags_of_a_request_decides(place: str) -> None:
         assert (await user.client.request("POST", target, body.encode())).status == status
     for key, status in (("team", 204), ("other", 403)):
         assert (await user.client.request("DELETE", f"{target}?tagKeys={key}")).status == status
-
-
-def test_a_key_that_older_nodes_reject_waits_for_the_end_of_the_upgrade() -> None:
-    old = check_identity_policy(_document(_statement("aws:SourceVpc", "x")))
-    new = check_identity_policy(_document(_statement("aws:ResourceAccount", "x")))
-
-    check_keys_for_version(old, 4)
-    check_keys_for_version(new, 5)
-    with pytest.raises(MalformedPolicy, match="aws:ResourceAccount requires cluster version 5"):
-        check_keys_for_version(new, 4)

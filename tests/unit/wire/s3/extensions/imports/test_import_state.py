@@ -166,13 +166,6 @@ async def test_a_listing_continues_after_its_last_version_is_removed(begin, monk
     assert (await bucket.send("GET", target + "AAAA")).error_code == "InvalidArgument"
 
 
-async def test_an_import_waits_for_the_upgrade(sites):
-    bucket = Destination((await sites.add(version=5)).gateway)
-    await bucket.ok("PUT", "")
-
-    assert "finish-upgrade" in await bucket.control("begin")
-
-
 async def test_regions_and_restores_keep_the_ids_and_exclude_writers(sites):
     home, other, restored = await sites.add("us-east-1"), await sites.add("eu"), await sites.add()
     bucket = await Destination(home.gateway).create()
@@ -190,12 +183,6 @@ async def test_regions_and_restores_keep_the_ids_and_exclude_writers(sites):
         assert (await copy.ok("GET", "/b")).body == b"same date"
         assert (await copy.send("DELETE", "/b")).error_code == REFUSED
     assert await copy.control("begin") == "running"
-
-
-async def test_the_need_for_an_upgrade_is_reported_before_the_client_creates_a_bucket(sites):
-    bucket = Destination((await sites.add(version=5)).gateway)
-
-    assert b"finish-upgrade" in (await bucket.send("GET", "?x-rucket-import")).body
 
 
 async def test_joining_other_regions_ends_a_pass_and_the_next_pass_continues(sites):

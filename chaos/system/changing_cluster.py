@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from chaos.errors import ChaosError
 from chaos.system.group import member_name
-from rucket_platform.clients.admin import AdminClient
+from rucket_platform.clients.admin import AdminClient, SafetyCheck
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.targets.local_server import LocalServers
@@ -97,7 +97,7 @@ class ChangingCluster:
 
         def is_ok() -> bool:
             try:
-                reasons = admin.reasons_not_to_stop([name])
+                reasons = admin.run_check(SafetyCheck.STOP, [name])
             except AdminApiError as error:
                 if error.status != HTTPStatus.NOT_FOUND:
                     raise

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.daemon.wiring.replicas import ClusterParts
+    from rucket.daemon.wiring.replicas import ClusterParts, ReplicaService
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.context import GatewayContext
     from rucket.store.index.row_versions import RowVersions
@@ -140,7 +140,8 @@ async def main(
         cluster = parts.cluster
         node_watcher = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
         background.append(spawn(node_watcher, "cluster-nodes"))
-    blob_server = region_server = None
+    blob_server: ReplicaService | None = None
+    region_server = None
 
     async def serve_nodes() -> None:
         nonlocal blob_server

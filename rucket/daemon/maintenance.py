@@ -41,8 +41,9 @@ from rucket.ports.tasks import wait_while_dormant
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
+from rucket.store.log_cursors import LogCursors
 from rucket.upgrade.completion import await_upgrade
-from rucket.upgrade.steps import run_steps
+from rucket.upgrade.event_cursor import convert_event_cursor
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -108,7 +109,8 @@ async def main(
 
     async def start_jobs() -> None:
         await await_upgrade(parts.tasks, parts.index)
-        await run_steps(gateway, resources.directory)
+        cursors = LogCursors(resources.disk, resources.directory.log_cursors)
+        await convert_event_cursor(gateway, cursors, has_sink=settings.events.sink != "none")
         declaring = DECLARATIONS.apply(settings, gateway, partial(connect_regions, settings))
         tasks.extend(work.start(parts.tasks, runner))
         tasks.append(spawn(declaring, "declarations"))

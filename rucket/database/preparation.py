@@ -16,12 +16,10 @@ from rucket.database.batches import encode_batch
 from rucket.database.local_copy import local_mark
 from rucket.database.overlay import FencedError, Overlay, RemoteRows
 from rucket.model.errors import CorruptionError, CorruptRowError, OperatingError, UnknownFormatError
-from rucket.model.feature_versions import LOG_OUTLINES_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.ports.database import STORED_KEY_SIZE_BYTES_MAX
 from rucket.ports.log import LogEntry
 from rucket.state.apply import apply_entries
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import MalformedCommandError
 from rucket.state.outcomes import RecentOutcomes
 from rucket.state.rows import applied_position
@@ -129,8 +127,7 @@ class Preparer:
                     recent.advance(overlay, entry.sequence_number)
                     outcomes[commit_id] = outcome
                 rows = overlay.changes()
-                with_outline = cluster_version(local) >= LOG_OUTLINES_VERSION
-                batch = encode_batch(entries, rows, with_outline=with_outline)
+                batch = encode_batch(entries, rows, with_outline=True)
                 return Prepared(outcomes, batch, rows)
             return Prepared(outcomes, None, {})
 

@@ -153,39 +153,24 @@ class PeerRegion(Protocol):
         """Sends one piece of a transfer, and waits until the peer region has stored it durably."""
         ...
 
-    def read_keys(self, request: KeyRequest) -> KeyReply | None:
-        """Reads the state of the requested object keys from the peer region.
-
-        Returns None if the peer region's release does not support this request.
-        """
+    def read_keys(self, request: KeyRequest) -> KeyReply:
+        """Reads the state of the requested object keys from the peer region."""
         ...
 
-    def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
-        """Commits a conditional write.
-
-        Returns None if the peer region's release does not support this request.
-        """
+    def commit_write(self, write: ConditionalWrite) -> WriteDecision:
+        """Commits a conditional write."""
         ...
 
-    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
-        """Erases one page of hidden conflicts.
-
-        Returns None if the peer region's release does not support this request.
-        """
+    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply:
+        """Erases one page of hidden conflicts."""
         ...
 
-    def compare(self, request: CompareRequest) -> CompareReply | None:
-        """Sends one query of a comparison.
-
-        Returns None if the peer region's release does not support this request.
-        """
+    def compare(self, request: CompareRequest) -> CompareReply:
+        """Sends one query of a comparison."""
         ...
 
-    def read_backlog(self) -> BacklogReport | None:
-        """Returns the changes that the peer region has not delivered to this region.
-
-        Returns None if the peer region's release does not support this request.
-        """
+    def read_backlog(self) -> BacklogReport:
+        """Returns the changes that the peer region has not delivered to this region."""
         ...
 
     def open_stream(self, request: ForwardedRequest) -> ForwardedStream:

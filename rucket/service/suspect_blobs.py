@@ -10,10 +10,8 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import REFETCH_VERSION
 from rucket.model.names import BlobId
 from rucket.service.commits import store_notes
-from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import RAW, Note
 
 if TYPE_CHECKING:
@@ -37,11 +35,6 @@ _PAUSE_S: Final = 1.0
 _RETRY_S: Final = 5.0
 
 _logger = logging.getLogger(__name__)
-
-
-def supports_refetch(snapshot: Snapshot) -> bool:
-    """Returns whether the cluster version allows the notes of `STREAM`."""
-    return cluster_version(snapshot) >= REFETCH_VERSION
 
 
 async def commit_notes(context: ServiceContext, *notes: StreamNote) -> None:

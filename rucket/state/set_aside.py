@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.feature_versions import KEPT_RETRIES_VERSION
 from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import SetAsideEvent
 from rucket.state.outcomes import Committed
+from rucket.state.replay_versions import KEPT_RETRIES_VERSION
 from rucket.state.rows import Codec, EmbeddingCodec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:

@@ -13,7 +13,6 @@ from contextlib import ExitStack
 
 import pytest
 
-from rucket.model.feature_versions import AUDIT_VERSION
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
 from tests.support.polling import WAIT_S_MAX, wait_until
@@ -55,7 +54,6 @@ def test_no_change_is_lost_when_the_leader_is_killed_during_a_webhook_outage(tmp
             server.config["audit"] = {"file": str(file), "url": url, "secret": SECRET}
         cluster.start(stack)
         leader = cluster.leader(NAMES[0])
-        wait_until(lambda: cluster.view(leader)["cluster_version"] >= AUDIT_VERSION, "it upgrades")
         other = next(name for name in NAMES if name != leader)
 
         cluster.client(leader).create_bucket(Bucket="before")

@@ -29,7 +29,6 @@ from rucket.service import suspect_blobs
 from rucket.service.bucket_replication import notes as replication
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes as comparison
-from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.progress import pending, status, watermarks
@@ -50,7 +49,6 @@ from rucket.service.identity import resealing
 from rucket.service.region_support import (
     PEER_VERSION,
     regions_without_guarantees,
-    regions_without_iam_records,
 )
 from rucket.state import job_controls, kept_tolerance
 from rucket.state.changes import EntityChange
@@ -334,15 +332,6 @@ KINDS_OF_NOTES = (
         "inherited",
         lambda r: r.store("geo/eu", TAKEN_OVER.update(HLC)),
         lambda r: TAKEN_OVER.read(r.index, "geo/eu"),
-    ),
-    Kind(
-        "geo/eu",
-        "lacks-iam",
-        lambda r: r.store("geo/eu", iam_support_note(r.index, "geo/eu", 4)),
-        lambda r: (
-            regions_without_iam_records(r.index, ["eu"]),
-            iam_support_note(r.index, "geo/eu", 8),
-        ),
     ),
     Kind(
         "geo/eu",

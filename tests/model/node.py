@@ -8,12 +8,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.buckets.compression import DefaultCompression
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION, COMPRESSION_VERSION
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.context import GatewayContext, ServiceSettings
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.state.commands import RaiseClusterVersion
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.store import Store
@@ -145,10 +143,6 @@ class Node:
             encryption=self._encryption,
         )
 
-    def start_compressing(self) -> None:
-        """Raises the cluster version, after which new objects are compressed."""
-        self.run(self.store.commit(RaiseClusterVersion(b"c" * 16, COMPRESSION_VERSION)))
-
     def use(self, encryption: ObjectEncryption) -> None:
         """From now on, gateways have this encryption."""
         self._encryption = encryption
@@ -156,9 +150,8 @@ class Node:
 
     def gateway_much_later(self) -> GatewayContext:
         """The same gateway at a time when every orphan is old enough. Files have the system's
-        time, whatever the node's clock says. Raises the cluster version as a server's start does.
+        time, whatever the node's clock says.
         """
-        self.run(self.store.commit(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION)))
         clock = SteppingClock()
         clock.step_ms = _ORPHANS_ARE_OLD_AFTER_MS
         return replace(self.gateway, clock=clock)

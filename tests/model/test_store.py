@@ -121,11 +121,6 @@ class StoreMachine(EncryptionRules):
         answer = self.client.request(self.client.create_user(name, email, f"KEY-{key}"))
         assert answer == self.model.create_user(name, email, f"KEY-{key}")
 
-    @rule()
-    def start_compressing(self) -> None:
-        """Compression changes nothing in the model."""
-        self.node.start_compressing()
-
     @rule(name=_OWNERS)
     def delete_user(self, name: str) -> None:
         """By the admin API."""

@@ -56,7 +56,6 @@ from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile
 from rucket.upgrade.completion import await_upgrade, is_upgraded
-from rucket.upgrade.steps import run_steps
 from rucket.upgrade.version_raising import raise_standalone_version
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.configuration import merged, scaled_settings
@@ -530,7 +529,7 @@ class World:
         jobs = [self._adapted(job, ports) for job in work.jobs]
         self.maintenance.is_ready()
         await await_upgrade(ports.context.tasks, ports.index)
-        await run_steps(ports.context, directory)
+        self._check_event_position(ports)
         run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
 
     def _job_ports(self, process: Process) -> JobPorts:
@@ -558,16 +557,15 @@ class World:
         """Adds the simulator's checks to a job, and shortens its pauses."""
         if job.name in _UNFAILING_JOBS:
             job = self._unfailing(job)
-        if job.name is JobName.EVENTS and job.prepare is not None:
-            job = replace(job, prepare=partial(self._prepare_events, job, ports))
         pauses_s = _PAUSES_S_MAX | {
             JobName.GARBAGE: self.settings.garbage_interval_s,
             JobName.COMPACTION: self.settings.compaction_rest_s,
         }
         return hurried(job, pauses_s[job.name]) if job.name in pauses_s else job
 
-    async def _prepare_events(self, job: Job, ports: JobPorts) -> None:
-        await job.prepare()
+    def _check_event_position(self, ports: JobPorts) -> None:
+        if self.config.events.sink == "none":
+            return
         with ports.index.snapshot() as snapshot:
             position = stream_position(snapshot, STREAM)
         if position is not None or ports.cluster is None:  # A node's index may lag.

@@ -344,26 +344,10 @@ class AdminClient:
         """Return the placement that all nodes use, or an empty string if they do not agree yet."""
         return str(self._request("GET", "/_cluster/nodes", base="")["placement"]["agreed"] or "")
 
-    def reasons_not_to_stop(self, names: Sequence[str]) -> tuple[str, ...]:
-        """Run `ok-to-stop`, and return the reasons why the nodes cannot be stopped together.
-
-        The result is empty if stopping the nodes is safe.
-        """
-        query = urlencode({"nodes": ",".join(names)})
-        body = self._request("GET", f"/_cluster/ok-to-stop?{query}", base="")
-        return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
-
-    def run_check(self, check: SafetyCheck, names: Sequence[str]) -> tuple[str, ...] | None:
-        """Return the reasons why the action is unsafe, or None if the server lacks the check."""
+    def run_check(self, check: SafetyCheck, names: Sequence[str]) -> tuple[str, ...]:
+        """Return the reasons why the action is unsafe."""
         path = f"/_cluster/{check}?{urlencode({'nodes': ','.join(names)})}"
-        try:
-            body = self._request("GET", path, base="", timeout_s=_SAFETY_CHECK_TIMEOUT_S)
-        except AdminApiError as error:
-            if error.status == httpx.codes.NOT_FOUND:
-                return None
-            raise
-        if "is_safe" not in body:
-            return None
+        body = self._request("GET", path, base="", timeout_s=_SAFETY_CHECK_TIMEOUT_S)
         return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
 
     def backlogs(self) -> dict[str, NodeBacklog]:
@@ -371,10 +355,9 @@ class AdminClient:
         found = {}
         for node in self._request("GET", "/_cluster/nodes", base="").get("nodes", ()):
             if node["role"] != "unreachable":
-                missing_blobs, _, _, unseen_records = node["work"] or (0, 0, 0, 1)
-                # Older servers do not report `is_counting`.
-                is_counting = node.get("is_counting", unseen_records > 0)
-                found[str(node["name"])] = NodeBacklog(int(missing_blobs), bool(is_counting))
+                missing_blobs = node["work"][0] if node["work"] else 0
+                is_counting = bool(node["is_counting"])
+                found[str(node["name"])] = NodeBacklog(int(missing_blobs), is_counting)
         return found
 
     def has_buckets(self) -> bool:
@@ -656,7 +639,7 @@ def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:
 
 
 def _parse_catch_up(serving: Mapping[str, Any] | None) -> CatchUpStatus | None:
-    if serving is None or serving["state"] != "catching-up":  # Earlier releases always serve.
+    if serving is None or serving["state"] != "catching-up":
         return None
     waits = tuple(map(str, serving["waits"]))
     counts = int(serving["version_count"]), int(serving["size_bytes"])
@@ -670,10 +653,6 @@ def parse_comparison(body: Mapping[str, Any]) -> dict[str, PeerComparison]:
         AdminApiError: The response has an unexpected format.
     """
     try:
-        if "data" not in body:
-            # Release 0.3.0 ignores the request to read the data, and may still report `equal`.
-            unknown = PeerComparison("unknown", "this region's release cannot check stored data")
-            return {str(peer["name"]): unknown for peer in body["regions"]}
         return {
             str(peer["name"]): PeerComparison(str(peer["result"]), str(peer.get("reason") or ""))
             for peer in body["regions"]

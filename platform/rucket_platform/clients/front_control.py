@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 DIRECTORY_VARIABLE: Final = "RUCKET_FRONT_STATE_DIR"
-"""Hosts pass the directory in this variable, because a rollback to 0.6.0 would reject an option."""
 
 _ROUTING: Final = "routing.json"
 _REQUEST: Final = "request.json"

@@ -60,9 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--return-after-s",
         metavar="SECONDS",
         type=_duration_s,
-        help="how long a recovered region must stay healthy before clients return to it (10). With "
-        "this option, clients also return to a region that cannot tell whether it has their "
-        "writes, such as a region of release 0.6.0",
+        help="how long a recovered region must stay healthy before clients return to it (10)",
     )
     parser.add_argument(
         "--state-dir",

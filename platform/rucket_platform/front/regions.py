@@ -35,7 +35,7 @@ class Node:
         endpoint: The URL that health checks are sent to.
         last_sequence: The sequence number of the node's most recent connection.
         receives_client_addresses: Whether each connection starts with a PROXY protocol header.
-        s3_region: The name of the region, as the node reports it. Release 0.6.0 reports none.
+        s3_region: The name of the region, as the node reports it.
     """
 
     endpoint: str

@@ -6,7 +6,6 @@ A failover needs no decision, and `rucket_platform.front.regions` performs it at
 from __future__ import annotations
 
 import asyncio
-import enum
 import logging
 import math
 import time
@@ -46,14 +45,6 @@ _PAIR: Final = 2
 """With only this many regions, every move returns to the region that the clients have left."""
 
 _logger = logging.getLogger(__name__)
-
-
-class _Evidence(enum.Enum):
-    """What a move needs to know about the writes in its target."""
-
-    CONFIRMED = enum.auto()
-    CONFIRMED_IF_POSSIBLE = enum.auto()
-    NONE = enum.auto()
 
 
 class Steering:
@@ -143,15 +134,12 @@ class Steering:
         better = ranked[: ranked.index(self._source)]
         if better and regions.now_s() < self._next_attempt_s:
             return
-        # In release 0.6.0, this delay was the only protection, so it still permits the return.
-        has_delay = regions.return_after_s is not None
-        evidence = _Evidence.CONFIRMED_IF_POSSIBLE if has_delay else _Evidence.CONFIRMED
         reasons = []
         for target in better:
             try:
                 self._require_stable(target)
                 interrupts = self._blocked_count >= _PATIENT_ATTEMPTS
-                await self._move(target, evidence, interrupts=interrupts)
+                await self._move(target, interrupts=interrupts)
             except PostponedError as error:
                 reasons.append(str(error))
             else:
@@ -194,13 +182,12 @@ class Steering:
         if target is None:
             raise PostponedError(f"the load balancer has no region {request.region}")
         interrupts = request.interrupts or request.is_forced
-        evidence = _Evidence.NONE if request.is_forced else _Evidence.CONFIRMED
         if target is (source := self._source):
             return None
         while target is not self._regions.active:
             pause_count = self._vain_pause_count
             try:
-                return await self._move(target, evidence, interrupts=interrupts)
+                return await self._move(target, interrupts=interrupts, is_forced=request.is_forced)
             except PostponedError as error:
                 pause_s = _BACKOFF_S if self._vain_pause_count > pause_count else _CHECK_PAUSE_S
                 is_over = time.time() + pause_s >= request.sent_s + request.timeout_s
@@ -223,7 +210,7 @@ class Steering:
         assert self._regions.active is not None, "`start` has chosen a region"
         return self._regions.active
 
-    async def _move(self, target: Region, evidence: _Evidence, *, interrupts: bool) -> Handover:
+    async def _move(self, target: Region, *, interrupts: bool, is_forced: bool = False) -> Handover:
         """Move the clients if `target` has nearly caught up.
 
         Raises:
@@ -237,8 +224,7 @@ class Steering:
         sources = [source, *(each for each in self._earlier if each is not target)]
 
         async def confirm() -> bool | None:
-            found = evidence is _Evidence.NONE or await confirm_writes(target, sources)
-            return True if found is None and evidence is _Evidence.CONFIRMED_IF_POSSIBLE else found
+            return is_forced or await confirm_writes(target, sources)
 
         async def has_writes() -> bool:
             return bool(await confirm())
@@ -254,7 +240,7 @@ class Steering:
         if found is None:
             raise _UnconfirmableError(
                 f"region {target.name} cannot confirm that it has the writes of region "
-                f"{source.name}, because it needs an upgrade or does not replicate with that region"
+                f"{source.name}, because it does not replicate with that region"
             )
         if not found or regions.active is not source:
             raise PostponedError(f"region {target.name} has not caught up")

@@ -14,19 +14,15 @@ from rucket_platform.hosts.node_requirements import directories_of, has_low_port
 from rucket_platform.hosts.peers import HostPeers
 from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.hosts.unit import render_unit
-from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import join_address, render
-from rucket_platform.substrates.cluster_checks import supports_safety_checks
 from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.node_files import digest
 from rucket_platform.substrates.rolling_restarts import (
     ensure_rolling,
-    is_downtime_allowed,
     wait_to_stop,
     with_time_to_join,
 )
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
-from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -34,8 +30,6 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.certificate_files import Certificate
     from rucket_platform.substrates.substrate import NodePlan
     from rucket_platform.topology import Host
-
-_HEALTH_WAIT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,12 +176,6 @@ class HostNodes:
     def _restart(self, plan: HostPlan, peers: HostPeers) -> None:
         settings = plan.node.settings
         found = _observe(plan)
-        if found["pid"] and found["release"] != plan.release:
-            refusal = (
-                f"node {plan.node.region}/{plan.node.name} was not switched to the requested "
-                "release"
-            )
-            require_peers_ready_on_legacy_cluster(plan, peers, refusal)
         if not found["pid"]:
             plan = replace(plan, node=with_time_to_join(plan.node, peers))
         request: messages.ApplyRequest = {
@@ -236,39 +224,6 @@ class _HostDisks:
 
     def _request(self, paths: Sequence[str]) -> messages.DisksRequest:
         return {"owner": self._plan.owner(), "paths": list(paths)}
-
-
-def require_peers_ready_on_legacy_cluster(plan: HostPlan, peers: HostPeers, refusal: str) -> None:
-    """Require all other nodes to be ready if the cluster does not support `ok-to-stop`.
-
-    This check runs before an upgrade or a reboot. It passes if no node at all is ready, because a
-    different release may be needed to repair the cluster.
-
-    Raises:
-        SubstrateError: Another node is not ready. The message starts with `refusal`.
-    """
-    name = plan.node.name
-    members = list(member_addresses(peers.settings(name)))
-    other_nodes = [one for one in members if one != name and one in plan.hosts]
-
-    def are_ready() -> bool:
-        return len(peers.ready(other_nodes)) == len(other_nodes)
-
-    if (
-        are_ready()
-        or is_downtime_allowed(plan.node)
-        or supports_safety_checks(name, members, peers)
-    ):
-        return
-    if not poll(are_ready, timeout_s=_HEALTH_WAIT_S):
-        ready = peers.ready([*other_nodes, name])
-        missing = sorted({*other_nodes} - {*ready})
-        if ready and missing:
-            remedy = " ".join(filter(None, map(peers.host_problem, missing)))
-            raise SubstrateError(
-                f"{refusal}: node {', '.join(missing)} isn't ready. "
-                f"{remedy or 'Restore the unavailable nodes first.'}"
-            )
 
 
 def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import HostOff, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.nodes import HostNodes, require_peers_ready_on_legacy_cluster
+from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.substrates.rolling_restarts import wait_to_stop
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.wait import poll
@@ -31,8 +31,6 @@ def reboot(plan: HostPlan) -> bool:
     refusal = f"host {plan.host.name} wasn't rebooted"
     try:
         with wait_to_stop(plan.node, peers, refusal):
-            if len(plan.hosts) > 1:
-                require_peers_ready_on_legacy_cluster(plan, peers, refusal)
             boot = call(plan.host, messages.REBOOT, messages.OwnerRequest(owner=plan.owner()))
             _wait_for_reboot(plan, boot["boot_id"])
     except HostOff:

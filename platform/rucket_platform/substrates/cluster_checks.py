@@ -1,8 +1,4 @@
-"""Checks whether a node can be stopped or erased, and whether repair has finished.
-
-Older servers lack `ok-to-stop` and `safe-to-destroy`. If no node supports these checks, stopping a
-node requires a majority of ready nodes, and erasing a node requires an empty repair backlog.
-"""
+"""Checks whether a node can be stopped or erased, and whether repair has finished."""
 
 from __future__ import annotations
 
@@ -43,11 +39,6 @@ def stop_blocker(name: str, members: Sequence[str], peers: Peers) -> Blocker | N
         f"The cluster needs {needed} other nodes to be ready before this node can stop "
         f"(currently ready: {len(ready_peers)}).",
     )
-
-
-def supports_safety_checks(name: str, members: Sequence[str], peers: Peers) -> bool:
-    """Whether any ready node supports the `ok-to-stop` check."""
-    return _Cluster(members, peers).run_check(SafetyCheck.STOP, name) is not None
 
 
 class RedundancyCheck:
@@ -99,12 +90,7 @@ class RedundancyCheck:
             if reasons is None and missing:
                 return repairing
             if reasons is None and not set(self._other_nodes) <= set(cluster.ready):
-                reasons = (
-                    (
-                        "The installed release does not support the safety check, so all other "
-                        "nodes must be ready."
-                    ),
-                )
+                reasons = (("No node can run the safety check, so all other nodes must be ready."),)
             if reasons:
                 return cluster.blocker(self._name, " ".join(reasons))
         return None
@@ -130,7 +116,7 @@ class _Cluster:
         self.ready = peers.ready(members)
 
     def run_check(self, check: SafetyCheck, name: str) -> tuple[str, ...] | None:
-        """Return why the action is unsafe, or None if none of the ready nodes support the check."""
+        """Return why the action is unsafe, or None if no ready node can be asked."""
         failure = None
         for queried in sorted(self.ready, key=lambda node: node == name):
             admin = self._peers.admin(queried)

@@ -122,10 +122,6 @@ def compatibility(
     typer.echo(f"bucket {name} {slashes} leading slashes and {uploads} idle uploads")
 
 
-_CAUGHT_UP = {True: "yes", False: "no", None: "unknown"}
-"""Servers up to release 0.6.0 do not report whether a target has caught up."""
-
-
 @replication.command("status")
 def status(bucket: BucketArgument, common: CommonOptions) -> None:
     """Show the replication progress of each target and the objects that it has rejected."""
@@ -133,7 +129,7 @@ def status(bucket: BucketArgument, common: CommonOptions) -> None:
     exit_if_json(response, common.output)
     columns: dict[str, Column] = {
         "TARGET": lambda target: target["target"] or "this server",
-        "CAUGHT UP": lambda target: _CAUGHT_UP[target.get("is_caught_up")],
+        "CAUGHT UP": lambda target: "yes" if target["is_caught_up"] else "no",
         "UP TO": lambda target: format_timestamp(target["done_until_ms"]),
         "COMPARING": lambda target: "yes" if target["is_comparing"] else "no",
         "REFUSED": lambda target: len(target["failures"]),

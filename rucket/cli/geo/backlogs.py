@@ -13,9 +13,9 @@ _BOUNDS = {"at-least": "at least ", "at-most": "at most "}
 _DIRECTIONS = {"outgoing": "to", "incoming": "from"}
 
 
-def outgoing_amount(peer: dict[str, Any], field: str, earlier_field: str) -> str:
-    """Formats a value of the outgoing backlog. Earlier releases report only `earlier_field`."""
-    return _amount(peer.get("outgoing") or {field: peer[earlier_field]}, field)
+def outgoing_amount(peer: dict[str, Any], field: str) -> str:
+    """Formats a value of the outgoing backlog."""
+    return _amount(peer["outgoing"], field)
 
 
 def print_backlogs(peers: list[dict[str, Any]]) -> None:

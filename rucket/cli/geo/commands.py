@@ -97,9 +97,9 @@ def status(common: CommonOptions) -> None:
         columns: dict[str, Column] = {
             "to region": "name",
             "state": "state",
-            "lag": lambda peer: outgoing_amount(peer, "age_s", "lag_s"),
+            "lag": lambda peer: outgoing_amount(peer, "age_s"),
             "changes waiting": lambda peer: f"{peer['waiting_records']:,}",
-            "bytes": lambda peer: outgoing_amount(peer, "size_bytes", "waiting_bytes"),
+            "bytes": lambda peer: outgoing_amount(peer, "size_bytes"),
             "sent": lambda peer: f"{peer['sent_objects']:,}",
             "last comparison": _last_comparison,
             "permissions": _permissions,
@@ -110,12 +110,12 @@ def status(common: CommonOptions) -> None:
         print_outage(region)
         if region["reason"]:
             typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
-        elif reason := region.get("comparison", {}).get("reason"):
+        elif reason := region["comparison"].get("reason"):
             typer.echo(f"\ncomparison with {region['name']}: {one_line(reason)}")
 
 
 def _guarantees(response: dict[str, Any]) -> str:
-    guarantees = response.get("guarantees")  # Earlier releases do not report the guarantees.
+    guarantees = response["guarantees"]
     if guarantees is None:
         return ""
     return "in force" if guarantees["in_force"] else f"not in force, because {guarantees['reason']}"
@@ -124,24 +124,21 @@ def _guarantees(response: dict[str, Any]) -> str:
 def _hidden_data(response: dict[str, Any]) -> str:
     if not response["conflict_count"]:
         return ""
-    size_bytes = response.get("hidden_bytes")  # Earlier releases do not report hidden data.
-    if size_bytes is None:
-        return "unknown"
     prefix = "" if response["is_conflict_count_exact"] else "at least "
-    return f"{prefix}{size_bytes:,} bytes"
+    return f"{prefix}{response['hidden_bytes']:,} bytes"
 
 
 def _permissions(peer: dict[str, Any]) -> str:
-    permissions = peer.get("permissions", {})  # Earlier releases do not report permissions.
-    state, time_ms = permissions.get("state", "unknown"), permissions.get("effective_before_ms")
+    permissions = peer["permissions"]
+    state, time_ms = permissions["state"], permissions.get("effective_before_ms")
     if state in ("sending", "pending") and time_ms:
         return f"{state} (current until {format_time(time_ms)})"
     return str(state)
 
 
 def _last_comparison(peer: dict[str, Any]) -> str:
-    comparison = peer.get("comparison", {})  # Earlier releases do not report comparisons.
-    result = describe_metadata_result(comparison.get("result", "unknown"))
+    comparison = peer["comparison"]
+    result = describe_metadata_result(comparison["result"])
     time_ms = comparison.get("compared_ms")
     return f"{result} ({format_time(time_ms)})" if time_ms else result
 
@@ -194,7 +191,7 @@ def conflicts(
         query = {"bucket": bucket, "after": after}
         response = client.request("GET", "conflicts", prefix=PREFIX, query=query)
         versions += response["versions"]
-        settings += response.get("settings", [])  # Earlier releases do not list settings.
+        settings += response["settings"]
         after = response["next_after"]
         if not after:
             break

@@ -91,7 +91,7 @@ def verify(
 
     Exits with 0 if the regions are equal afterwards and can read every object, and with 1 if
     differences remain. Exits with 3 if the result is unknown, for example because a region is
-    unreachable or runs an older release. With --no-data, exits with 4 instead of 0.
+    unreachable. With --no-data, exits with 4 instead of 0.
     """
     if rate_limit is not None and not reads_data:
         raise typer.BadParameter("--rate-limit cannot be used with --no-data")
@@ -153,9 +153,8 @@ def resolve(
             _print_gaps(gaps, _unlisted_count(peers))
             typer.echo(f"nothing was changed: pass --yes to {action} all matching versions")
         raise typer.Exit(1)
-    # Earlier releases reject the field.
-    consent = {"allows_expiry": True} if allows_expiry else {}
-    view = _compare(client, "resolve", {"action": action.value, **scope, **consent}, timeout_s)
+    body = {"action": action.value, **scope, "allows_expiry": allows_expiry}
+    view = _compare(client, "resolve", body, timeout_s)
     if view["result"] == "undecided":
         # A pass in the other direction may have finished before the decision took effect.
         view = _compare(client, "verify", {"data": False}, timeout_s)

@@ -26,7 +26,7 @@ _REASONS = {
 
 
 def serving_fields(serving: dict[str, Any] | None) -> dict[str, str]:
-    """Returns the status fields for an unusual state. Earlier releases send no report."""
+    """Returns the status fields for an unusual state."""
     if serving is None:
         return {}
     since = f" since {format_time(serving['since_ms'])}" if serving["since_ms"] else ""

@@ -20,7 +20,7 @@ def _counted(count: int, noun: str) -> str:
 
 
 def tolerance_fields(tolerance: dict[str, Any] | None) -> dict[str, str]:
-    """Returns the lines for `print_fields`. A server of an earlier release reports no figures."""
+    """Returns the lines for `print_fields`."""
     if tolerance is None:
         return {}
     is_one_machine = tolerance["is_one_machine"]

@@ -545,7 +545,6 @@ def _build_client(
         index_reader = offloading_index.watch(index)
     node = TracedCommits(commits) if is_traced else commits
     local_commits: Commits = node
-    uncached_index = index_reader
     if row_versions is not None:
         index_reader = CachingIndexReader(index_reader, row_versions)
     index_reader = event_loop_index(settings, index_reader, node)
@@ -554,11 +553,10 @@ def _build_client(
         or settings.notifications.targets
         or settings.events.sink != "none"
     ):
-        local_commits = AttributedCommits(local_commits, index_reader)
+        local_commits = AttributedCommits(local_commits)
     if settings.audit.sink_names:
         local_commits = AuditedCommits(
             local_commits,
-            uncached_index,
             settings.audit.sink_names,
             service_settings.region,
             service_settings.node_id,

@@ -31,7 +31,6 @@ from rucket.datadir.run_files import missed_deletions_file
 from rucket.devices.node_devices import DeviceWatch, find_drained
 from rucket.jobs.configured_accounts import record_configured_accounts
 from rucket.jobs.delivery.access_logs import AccessLogDelivery
-from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
 from rucket.jobs.grant_upgrade import watch_legacy_grants
 from rucket.jobs.pacing.throttle import Throttle
@@ -42,13 +41,11 @@ from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.metrics.job_metrics import AccessLogMetrics, GarbageMetrics
 from rucket.ports.tasks import next_change_poll
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.regions.restore_notes import records_changes
 from rucket.store.access_log_spool import AccessLogSpool
-from rucket.store.log_cursors import LogCursors
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -395,20 +392,13 @@ def _build_log_delivery(context: ServiceContext, resources: JobResources) -> Acc
 def _build_events(settings: Settings, ports: JobPorts) -> Job:
     """Builds the event delivery job, or a job that ends delivery if no sink is configured."""
     resources = ports.resources
-    events, context, directory = settings.events, ports.context, resources.directory
-    cursors = LogCursors(resources.disk, directory.log_cursors)
+    events, context = settings.events, ports.context
     if events.sink == "none":
-        cursors.remove(EVENTS)
         return end_event_stream_job(context)
-    identity = directory.read_identity()
     sink = resources.open_event_sink()
     follower = event_follower(ports.open_follower())
     send_tasks = resources.create_tasks(1, is_awaited=False)
     delivery = EventDelivery(
         follower, sink, ports.observers.events(), send_tasks, events.records_per_message_max
     )
-    # Earlier releases store the position in a file. Keep that file while a standalone server can
-    # still be rolled back.
-    keeps_file = ports.cluster is None and identity.format_version < INDEXED_POSITION_VERSION
-    migrate_cursor = partial(follower.migrate_cursor, cursors, keeps_file=keeps_file)
-    return delivery.job(events.poll_interval_ms / _MS_PER_S, migrate_cursor)
+    return delivery.job(events.poll_interval_ms / _MS_PER_S)

@@ -21,7 +21,7 @@ from rucket.state.delivery.events import event_of
 from rucket.state.delivery.notification_streams import LAST_LOSS_MS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Sequence
 
     from rucket.jobs.delivery.log_follower import FollowerPorts, RecordBatch
     from rucket.observe.metrics.job_metrics import EventMetrics
@@ -81,7 +81,7 @@ class EventDelivery(Delivery["Event"]):
         self._events_per_delivery_max = events_per_delivery_max
         self._last_loss_ms = 0
 
-    def job(self, poll_interval_s: float, prepare: Callable[[], Awaitable[None]]) -> Job:
+    def job(self, poll_interval_s: float) -> Job:
         """Returns the event delivery job."""
         return Job(
             name=JobName.EVENTS,
@@ -89,7 +89,6 @@ class EventDelivery(Delivery["Event"]):
             leader_only=True,
             retry_s=_RETRY_S_MIN,
             retry_s_max=_RETRY_S_MAX,
-            prepare=prepare,
             stand_by=self.stand_by,
         )
 

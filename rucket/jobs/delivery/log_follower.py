@@ -14,9 +14,9 @@ from __future__ import annotations
 import logging
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import CorruptionError, LogPositionLostError, OperatingError
+from rucket.model.errors import LogPositionLostError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import StreamPosition
 from rucket.service.commits import committed
@@ -44,33 +44,6 @@ _READ_SIZE_BYTES_MAX: Final = 256 * 1024
 _COMMIT_INTERVAL_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
-
-
-class CursorFile(Protocol):
-    """Positions that earlier releases stored in local files (`rucket.store.log_cursors`).
-
-    All calls block.
-    """
-
-    def load(self, name: str) -> int | None:
-        """Returns the last record that the consumer has processed, or None if there is no file.
-
-        Raises:
-            CorruptionError: The file is damaged.
-        """
-        ...
-
-    def save(self, name: str, position: int) -> None:
-        """Updates the position. Durable on return.
-
-        Raises:
-            StorageFullError, DeviceError: The file cannot be written and is left unchanged.
-        """
-        ...
-
-    def remove(self, name: str) -> None:
-        """Removes the file, if it exists. Durable on return."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +109,6 @@ class LogFollower:
         self._uncommitted_count = 0
         self._committed_at_s = 0.0
         self._is_current = False
-        self._file: CursorFile | None = None
 
     async def next(self) -> RecordBatch | None:
         """Returns the next batch of records, or None if there are no new records.
@@ -205,38 +177,6 @@ class LogFollower:
             self._uncommitted_count += records.count
         await self._save_if_due()
 
-    async def migrate_cursor(self, cursors: CursorFile, *, keeps_file: bool = False) -> None:
-        """Migrates the position from a local file written by an earlier release, if there is such a
-        file.
-
-        Call this on every node of a cluster, because the file might exist only on the first node.
-
-        Args:
-            keeps_file: Whether a rollback to that release is still possible. If so, the file is
-                kept up to date and takes precedence, because the older release may have advanced
-                it.
-
-        Raises:
-            OperatingError: The file cannot be read, or the position cannot be committed.
-        """
-        run_blocking = self._ports.tasks.run_blocking
-        self._file = cursors if keeps_file else None
-        try:
-            position = await run_blocking(cursors.load, self._name)
-        except CorruptionError as error:
-            _logger.error(  # noqa: TRY400
-                "%s. The %s stream is resuming from the oldest record in the log", error, self._name
-            )
-            position = 0
-        if position is None:
-            return
-        stored, applied = await run_blocking(self._poll)
-        was_moved = keeps_file and position <= applied.sequence_number
-        if stored is None or stored.sequence_number > position or was_moved:
-            await self._save_position(StreamPosition(position, 0))
-        if not keeps_file:
-            await run_blocking(cursors.remove, self._name)
-
     def _poll(self) -> tuple[StreamPosition | None, StreamPosition]:
         """Returns the committed stream position and the index's applied position."""
         with self._ports.index.snapshot() as snapshot:
@@ -282,10 +222,6 @@ class LogFollower:
         self._committed = self._processed = position
         self._uncommitted_count = 0
         self._committed_at_s = self._ports.clock.monotonic_s()
-        if self._file is not None:
-            save, number = self._file.save, position.sequence_number
-            with suppress(OperatingError):  # After a rollback, a few records would be repeated.
-                await self._ports.tasks.run_blocking(save, self._name, number)
 
     async def _commit(
         self,

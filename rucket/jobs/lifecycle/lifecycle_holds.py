@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.index import Table, read_ahead
 from rucket.service.database_holds import database_hold
-from rucket.service.geo.compatibility.key_histories import may_have_unseen_version
 from rucket.service.geo.recovery.old_state import undecided_hold
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.causality import deletion_hlc
@@ -74,7 +73,7 @@ class BucketHolds:
         confirmation = await self._catch_up.confirm(max(each.hlc for each in effects))
         unconfirmed = await database_hold(context)
         undelivered: dict[str, list[VersionName]] = {}
-        if confirmation.reports:
+        if confirmation.asked:
             if emptied := [each.key for each in effects if each.removes_last_marker]:
                 undelivered = await context.index.query(self._undelivered, emptied, confirmation)
             await self._ask(confirmation, {it.key for it in effects if it.key}, set(undelivered))
@@ -83,7 +82,7 @@ class BucketHolds:
         holds = [
             unconfirmed
             if effect.deletes_data and unconfirmed is not None
-            else self._region_hold(effect, undelivered.get(effect.key, ()), confirmation)
+            else self._region_hold(effect, undelivered.get(effect.key, ()))
             for effect in effects
         ]
         if confirmation.away:
@@ -130,14 +129,14 @@ class BucketHolds:
             if asked_under is confirmation and keys <= asked_keys and emptied == asked_emptied:
                 return
         self._asked, self._responses = None, {}
-        for region in confirmation.reports:
+        for region in confirmation.asked:
             self._responses[region] = await self._catch_up.differences(
                 region, self._bucket, sorted(keys), emptied
             )
         self._asked = self._catch_up.confirmation, keys, emptied
 
     def _region_hold(
-        self, effect: PlannedAction, undelivered: Sequence[VersionName], confirmation: Confirmation
+        self, effect: PlannedAction, undelivered: Sequence[VersionName]
     ) -> Hold | None:
         bucket, key = self._bucket.name, effect.key
         for region, found in self._responses.items():
@@ -149,12 +148,6 @@ class BucketHolds:
             if detail := _difference(effect, undelivered, found):
                 detail = detail.format(name=f"{bucket}/{key}", region=region)
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket, key)
-            is_marker = effect.adds_marker or effect.removes_last_marker
-            if is_marker and may_have_unseen_version(
-                self._context, confirmation.reports[region], bucket, key
-            ):
-                detail = f"region {region} may have a version of {bucket}/{key} that is not here"
-                return Hold(HoldReason.REGIONS_UNCOMPARED, detail, bucket, key)
         return None
 
 

@@ -24,12 +24,10 @@ import msgspec
 
 from rucket.jobs.regions.comparison_pass import (
     ComparisonPass,
-    ComparisonUnsupportedError,
     ReplicationBehindError,
 )
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.comparison_messages import PassReport, PeerStatus, StatusQuery
@@ -45,8 +43,6 @@ from rucket.service.geo.progress.stream_notes import (
     STREAM_PREFIX,
 )
 from rucket.service.geo.refetch.notes import record_peer_status
-from rucket.service.suspect_blobs import supports_refetch
-from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.restore_notes import may_have_unrecorded_changes
 from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.rows import applied_position
@@ -125,7 +121,7 @@ class RegionComparison:
         """
         self._report_metrics()
         await notes.record_baseline(self._context)
-        await record_empty_start(self._context)  # A new cluster may join before version 7.
+        await record_empty_start(self._context)
         if not self._read().is_available:
             return StepResult(_POLL_INTERVAL_S)
         await self._record_triggers()
@@ -194,7 +190,7 @@ class RegionComparison:
     async def _poll_peer(self) -> PeerStatus:
         pair = self._read().pair
         known_hlc = 0 if pair.inbound is None else pair.inbound.sender_hlc
-        query = StatusQuery(known_hlc, self._context.index.read(supports_refetch))
+        query = StatusQuery(known_hlc, reads_data_status=True)
         incarnation, status = await self._ports.query(query, PeerStatus)
         await record_peer_status(self._context, self._name, status.data)
         is_emptied = pair.peer_incarnation not in (b"", incarnation)
@@ -312,15 +308,7 @@ class RegionComparison:
         if now_s - self._blocked[1] < _OBSTACLE_GRACE_S:
             return
         stored, cause = local.pair.obstacle, (str(error), local.trigger.id)
-        is_unsupported = (
-            isinstance(error, ComparisonUnsupportedError)
-            and self._context.index.read(cluster_version) >= HOLDS_VERSION
-        )
-        if (
-            stored is None
-            or (stored.reason, stored.trigger_id) != cause
-            or stored.is_unsupported != is_unsupported
-        ):
+        if stored is None or (stored.reason, stored.trigger_id) != cause:
             is_failure = isinstance(error, OperatingError)
-            obstacle = notes.Obstacle(*cause, is_failure, local.applied_hlc, is_unsupported)
+            obstacle = notes.Obstacle(*cause, is_failure, local.applied_hlc)
             await self._update(obstacle=obstacle)

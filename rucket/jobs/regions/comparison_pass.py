@@ -42,7 +42,6 @@ from rucket.service.geo.comparison.resolutions import (
     gap_of,
     resolution_for,
 )
-from rucket.service.geo.compatibility.locks import unreturnable_versions
 from rucket.service.geo.membership.unrecorded_changes import record_attributes
 from rucket.service.geo.moves.move_order import MoveOrder
 from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
@@ -84,16 +83,8 @@ GAPS_LISTED_MAX: Final = 100
 
 _UNREADABLE: Final = "the version is unreadable. Run `rucket verify` in the region that has it"
 _MOVED: Final = "the object was moved, and its replacement cannot be delivered"
-_CANNOT_RETURN: Final = (
-    "Object Lock protects the version, but that region has deleted it and cannot take it back. "
-    "Upgrade that region and finalize the upgrade"
-)
 
 _logger = logging.getLogger(__name__)
-
-
-class ComparisonUnsupportedError(RegionRejectedError):
-    """The peer runs a release that cannot compare regions."""
 
 
 class ReplicationBehindError(Exception):
@@ -129,14 +120,14 @@ class ComparisonPorts(msgspec.Struct, frozen=True):
         """Sends a query, and returns the peer's incarnation and response.
 
         Raises:
-            RegionRejectedError: The peer refuses the query or does not support it.
+            RegionRejectedError: The peer refuses the query.
         """
         request = CompareRequest(self.context.settings.region, query)
         reply = await self.tasks.run_blocking(self.peer.compare, request)
-        if reply is None or not isinstance(reply.body, kind):
-            raise ComparisonUnsupportedError(
-                f"region {self.peer.name} runs a release that cannot compare regions. Upgrade that "
-                "region"
+        if not isinstance(reply.body, kind):
+            raise RegionRejectedError(
+                f"region {self.peer.name} sent an unexpected response to a comparison. Check that "
+                "it runs this release or the previous release"
             )
         if reply.region != self.peer.name:
             raise RegionRejectedError(
@@ -229,11 +220,6 @@ class ComparisonPass:
         for source, change in enumerate(changes):
             if source not in sources and isinstance(change, VersionChange):
                 await self._record_unrepaired(change, _UNREADABLE)
-        ports = self._ports
-        local = ports.context.settings.region
-        handshake = partial(ports.tasks.run_blocking, ports.peer.handshake, local)
-        for index in await unreturnable_versions(offered.batch, ports.read, handshake):
-            await self._record_unrepaired(changes[offered.sources[index]], _CANNOT_RETURN)
         wanted = await self._select(offered.batch)
         if not wanted:
             return

@@ -405,8 +405,6 @@ class DeletionsAhead:
         while refs:
             request = KeyRequest(empty, bucket_name, tuple(refs))
             reply = await ports.tasks.run_blocking(ports.other.read_keys, request)
-            if reply is None:
-                return stored, False
             for sent in reply.batch.changes:
                 if isinstance(sent, SentVersion):
                     version = sent.metadata

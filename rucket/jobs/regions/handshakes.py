@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import RegionOutdatedError, RegionRejectedError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
-from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.permissions.restored_region import record_backfill
 from rucket.service.geo.progress.stream_notes import (
     SENT,
@@ -98,9 +97,8 @@ class Handshakes:
         if abs(ahead_ms - self.ahead_ms) > _CLOCK_SKEW_NOISE_MS:
             self.ahead_ms = ahead_ms
         if has_reported_progress(received, handshake, local_name):
-            await record_backfill(self._ports.gateway, name, self.peer_version)
+            await record_backfill(self._ports.gateway, name)
             await self._record_sent(handshake.told)
-        await self._record_iam_support()
         await self._record_version(self.peer_version)
         await self._record_target_progress()
         return handshake
@@ -111,12 +109,6 @@ class Handshakes:
             recorded = replicated_to_targets(snapshot, self._ports.other.name)
         if recorded != self.replicated:
             await self._ports.commit_notes(TARGETS.update(self.replicated))
-
-    async def _record_iam_support(self) -> None:
-        with self._ports.gateway.index.snapshot() as snapshot:
-            note = iam_support_note(snapshot, self._ports.stream, self.peer_version)
-        if note is not None:
-            await self._ports.commit_notes(note)
 
     async def _record_version(self, version: int) -> None:
         """Records the other region's cluster version, which every gateway needs."""

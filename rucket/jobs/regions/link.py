@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.regions.window import LinkWindow
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import RESTRICTIONS_VERSION
-from rucket.service.geo.compatibility.grants import without_later_grants
 from rucket.service.geo.progress.superseded import SupersededChanges
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -20,7 +17,6 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.jobs.regions.status import StreamStatus
     from rucket.jobs.regions.window import Reservation, Traffic
-    from rucket.model.messages.region_messages import Batch
     from rucket.ports.tasks import Promise
     from rucket.state.changes import Change
 
@@ -41,7 +37,6 @@ class Link:
     its share of the window until it ends.
 
     Attributes:
-        delivered_hlc: The timestamp up to which the stream has delivered the log.
         suspects: The changes of the last failed request that have made no progress since.
         has_failed_in_scan: Whether those changes belong to a full sync or to the retries.
         superseded: The changes that were skipped because their versions had ended.
@@ -60,7 +55,6 @@ class Link:
         self.handshakes = handshakes
         self.status = status
         self.window = LinkWindow(ports.tasks, ports.gateway.clock, ports.bytes_per_s_max)
-        self.delivered_hlc = 0
         self.suspects: set[Change] = set()
         self.has_failed_in_scan = False
         self.superseded = SupersededChanges()
@@ -69,19 +63,9 @@ class Link:
         self._news: Promise[None] | None = None
         self._paused_at_s = math.inf
 
-    @property
-    def orders_grants(self) -> bool:
-        """Whether the other region keeps a grant out of effect until earlier changes arrive."""
-        local_version = self.ports.gateway.index.read(cluster_version)
-        return min(local_version, self.handshakes.peer_version) >= RESTRICTIONS_VERSION
-
     async def wait_for_lane(self) -> bool:
         """Gives the restriction lane a head start, and returns whether the lane is ahead."""
         return self._wait_for_lane is not None and await self._wait_for_lane()
-
-    def in_order(self, batch: Batch) -> Batch:
-        """Returns the batch to send. Each version carries the current state of its bucket."""
-        return batch if self.orders_grants else without_later_grants(batch, self.delivered_hlc)
 
     def begin_step(self) -> None:
         """Records that the stream's job is running."""

@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import RECORDED_PURGES_VERSION
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.ports.index import Table
@@ -183,9 +182,8 @@ class RegionOpening:
             is_due = started_s - peer.barrier_sent_s > _BARRIER_INTERVAL_S
             if is_following and is_due and peer.stage is not _Stage.ARRIVED:
                 response = await self._call(name, region.send_changes, Batch(local, (), (BARRIER,)))
-                # Earlier releases commit the barrier, but do not report its timestamp.
-                barrier_hlc = response.barrier_hlc or handshake.told[local] + 1
-                peer.barrier_hlc, peer.barrier_sent_s = peer.barrier_hlc or barrier_hlc, started_s
+                peer.barrier_hlc = peer.barrier_hlc or response.barrier_hlc
+                peer.barrier_sent_s = started_s
         except (OperatingError, TimeoutError) as error:
             wait = (
                 f"region {name} is unavailable ({str(error) or 'timed out'}), and may have data "
@@ -321,5 +319,4 @@ def _has_buckets(snapshot: Snapshot) -> bool:
 
 def _must_compare(handshake: RegionHandshake) -> bool:
     """A peer that is being backfilled cannot be compared until it has all data."""
-    is_backfilled = handshake.is_catching_up and handshake.catch_up_reason == Reason.NEW
-    return handshake.cluster_version >= RECORDED_PURGES_VERSION and not is_backfilled
+    return not (handshake.is_catching_up and handshake.catch_up_reason == Reason.NEW)

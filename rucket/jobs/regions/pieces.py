@@ -91,8 +91,7 @@ class WindowedPieces(PieceSender):
 
     async def _read_row(self) -> OutgoingBatch:
         build = partial(self._ports.outgoing.build_batch, [self._change], with_data=False)
-        sent = await self._ports.tasks.run_blocking(build)
-        return sent._replace(batch=self._link.in_order(sent.batch))
+        return await self._ports.tasks.run_blocking(build)
 
     @override
     def piece_size_bytes(self) -> int:

@@ -28,7 +28,6 @@ from rucket.jobs.regions.link import AbandonedError
 from rucket.jobs.regions.pieces import WindowedPieces
 from rucket.jobs.regions.window import REQUEST_COUNT_MAX, Traffic
 from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.messages.region_messages import Result, SentAccessKey, SentEntity, SentUser
 from rucket.service.geo.sending import outgoing
 from rucket.service.geo.sending.delivery import MERGED
@@ -256,8 +255,7 @@ class ChangeQueue(Generic[M]):
                 await self._link.wait_for_lane()
             response = None
             if sent.batch.changes and not self._is_stopped:
-                batch = self._link.in_order(sent.batch)
-                response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
+                response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
                 size_bytes += sent.size_bytes
             if self._is_stopped:
                 break
@@ -354,9 +352,6 @@ class ChangeQueue(Generic[M]):
             self._push(self._small if sent.is_small(index) else self._medium, wanted)
 
     def _single_request_bytes_max(self) -> int:
-        # An earlier release would store a medium body like a small one, without erasure coding.
-        if self._link.handshakes.peer_version < TRANSFERS_VERSION:
-            return outgoing.SMALL_SIZE_BYTES_MAX
         return min(2 * self._link.window.piece_size_bytes, self._medium.data_size_bytes_max)
 
     def _start_large(self) -> None:

@@ -24,7 +24,6 @@ from rucket.jobs.regions.link import Link
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.status import StreamStatus
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.grant_order import DeliveryProgress, RemovalProgress
 from rucket.service.geo.moves.move_order import MoveOrder
 from rucket.service.geo.permissions.grant_order import catching_up_sync
@@ -139,7 +138,7 @@ class RemovalsAhead:
         if self._bug is not None:
             bug, self._bug = self._bug, None
             raise bug
-        if not is_wanted or self._link.handshakes.peer_version < GUARANTEES_VERSION:
+        if not is_wanted:
             self._wanted_until_s = -math.inf
             return
         self._wanted_until_s = self._now_s() + _RETRY_S_MAX

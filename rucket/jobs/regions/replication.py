@@ -23,8 +23,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from rucket.jobs.regions.absence_end import AbsenceEnd
 from rucket.jobs.regions.changes import ChangedRows, read_changes
 from rucket.jobs.regions.connection import Connection, StoredProgress
@@ -44,7 +42,6 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.jobs.holds import Hold, HoldReason
@@ -94,7 +91,6 @@ _RETRY_DELAY_S_MIN: Final = 0.2
 _RETRY_DELAY_S_MAX: Final = 2.0
 _LOCAL_FAILURES_MAX: Final = 2
 _FAILS_LOCALLY: Final = "this region keeps failing to read or record its changes"
-_OWES_SYNC: Final = "some versions could not be sent and will be retried. See the server log"
 _CLOCK_IS_BEHIND: Final = "the remote region's clock is behind"
 
 _logger = logging.getLogger(__name__)
@@ -158,9 +154,7 @@ class RegionStream:
             superseded.forget_until(progress)
         if connection.full_sync is not None or self._retries.has_unrecorded:
             progress = DeliveryProgress(0)
-        # A region of an earlier release would not receive the successors ahead of a backlog.
-        is_supported = self._handshakes.peer_version >= GUARANTEES_VERSION
-        return superseded.limit(progress) if is_supported else progress
+        return superseded.limit(progress)
 
     def removals_ahead(self, ports: StreamPorts) -> RemovalsAhead:
         """Returns the sender that lets removals overtake this stream, on other ports."""
@@ -358,15 +352,11 @@ class RegionStream:
         connection = self._connection
         assert connection.position is not None, "the replication stream has started"
         position = connection.queue.resume_mark(connection.position)
-        is_supported = self._handshakes.peer_version >= GUARANTEES_VERSION
-        skips = self._link.superseded.summary(position.hlc) if is_supported else {}
+        skips = self._link.superseded.summary(position.hlc)
         has_new_skips = skips != self._stored_skips
         await self._retries.record()  # This covers every transfer that `position` has passed.
         self._update_state()
         full_sync = connection.full_sync
-        if (owed := self._retries.owed_sync) is not None:
-            told_from_hlc = max(owed.told_from_hlc, full_sync.told_from_hlc if full_sync else 0)
-            full_sync = msgspec.structs.replace(owed, told_from_hlc=told_from_hlc)
         recorded = StoredProgress(position, self._status.state, full_sync)
         now_s = self._clock.monotonic_s()
         has_state_changed = connection.stored is None or recorded[1:] != connection.stored[1:]
@@ -433,7 +423,6 @@ class RegionStream:
                 "the changes that the region still needs have been removed from the log"
             )
             return StepResult(0.0, is_working=True)
-        self._link.delivered_hlc = self._connection.queue.resume_mark(found.before).hlc
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
             await self._relay_removals(found.changes, found.before)
@@ -446,8 +435,6 @@ class RegionStream:
             self._connection.queue.resume_mark(self._connection.position)
         )
         has_retried = await self._retries.step()
-        if self._connection.full_sync is None:
-            self._connection.fill(self._retries.take_due_sync())
         self._update_state()
         has_work = found.has_records or has_synced
         is_idle = all(each.is_idle for each in self._connection.queues)
@@ -493,11 +480,8 @@ class RegionStream:
             if self._status.phase is not Phase.WAITING:
                 self._status.enter(Phase.WAITING, _CLOCK_IS_BEHIND, max(waiting))
             return
-        reason = "" if self._retries.owed_sync is None else _OWES_SYNC
-        phase = (
-            Phase.FILLING if reason or self._connection.full_sync is not None else Phase.FOLLOWING
-        )
-        self._status.enter(phase, reason, self._handshakes.ahead_ms)
+        phase = Phase.FOLLOWING if self._connection.full_sync is None else Phase.FILLING
+        self._status.enter(phase, "", self._handshakes.ahead_ms)
 
     def _next_changes(self, position: StreamPosition) -> ChangedRows:
         if self._connection.queue.is_full:
@@ -509,7 +493,7 @@ class RegionStream:
     def _report_current_lag(self, position: StreamPosition, applied: int) -> None:
         settled = self._connection.queue.resume_mark(position)
         count = applied - settled.sequence_number
-        full_sync = self._retries.owed_sync or self._connection.full_sync
+        full_sync = self._connection.full_sync
         found = [settled.hlc] if count else []
         found += [full_sync.since_hlc] if full_sync is not None and full_sync.since_hlc else []
         self.report_lag(count, min(found, default=0))
@@ -551,7 +535,7 @@ class RegionStream:
         is_announced = False
         has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
         if has_settings:
-            is_announced = await self._link.wait_for_lane() and self._link.orders_grants
+            is_announced = await self._link.wait_for_lane()
         try:
             prepared = await self._prepare(changes, is_scan=is_scan)
         except (RegionRejectedError, RegionUnreachableError) as error:

@@ -1,8 +1,7 @@
 """Records and retries the versions that a region stream could not deliver.
 
 Each version becomes a durable note (`rucket.service.geo.progress.pending`), so it does not block
-later changes. Nodes of an earlier release would ignore those notes. Until the upgrade is finalized,
-the stream therefore records that it owes the other region a full sync, which every release resumes.
+later changes.
 """
 
 from __future__ import annotations
@@ -19,9 +18,7 @@ from rucket.model.errors import (
     OperatingError,
     RegionRejectedError,
 )
-from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.model.messages.region_messages import SentVersion
-from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.pending import (
     PENDING,
     PendingBacklog,
@@ -30,8 +27,6 @@ from rucket.service.geo.progress.pending import (
 )
 from rucket.service.geo.sending.delivery import MERGED
 from rucket.service.geo.sending.piece_sending import pieces_of
-from rucket.state.cluster_version import cluster_version
-from rucket.state.rows import applied_position
 from rucket.state.versions.lock_history import has_locks
 
 if TYPE_CHECKING:
@@ -49,7 +44,6 @@ _RETRIED_PER_PAGE: Final = 1000
 _LOGGED_PER_PAGE_MAX: Final = 3
 _PAUSE_S_MIN: Final = 1.0
 _PAUSE_S_MAX: Final = 30.0
-_SYNC_PAUSE_S_MAX: Final = 10 * 60.0
 _MEASURE_INTERVAL_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
@@ -64,7 +58,6 @@ class Retries:
     Attributes:
         queue: The versions that are being retried.
         backlog: The stored pending versions, as of the last measurement.
-        owed_sync: The full sync that must be stored in place of the running sync's progress.
     """
 
     def __init__(
@@ -78,13 +71,12 @@ class Retries:
         self._stream = link.ports.stream
         self._prepare = prepare
         self.backlog = PendingBacklog()
-        self.owed_sync: FullSync | None = None
         self._skipped: list[PendingVersion] = []
         self.queue: ChangeQueue[None] = self.new_queue(is_scan=True)
         self._page: list[PendingVersion] = []
         self._after = b""
-        self._due_s = self._sync_due_s = self._measured_at_s = -math.inf
-        self._pause_s = self._sync_pause_s = _PAUSE_S_MIN
+        self._due_s = self._measured_at_s = -math.inf
+        self._pause_s = _PAUSE_S_MIN
 
     def new_queue(self, *, is_scan: bool) -> ChangeQueue[Any]:
         """Returns a queue whose undeliverable versions are retried by this object."""
@@ -96,7 +88,7 @@ class Retries:
             self._pause()  # The stream must advance between the attempts.
         self.queue.abandon()
         self.queue = self.new_queue(is_scan=True)
-        self._skipped, self._page, self.owed_sync = [], [], None
+        self._skipped, self._page = [], []
         self._measured_at_s = -math.inf
 
     @property
@@ -109,11 +101,9 @@ class Retries:
         self._skipped.append(version)
 
     async def record(self) -> None:
-        """Commits the skipped versions. Before finalization, sets `owed_sync` instead."""
+        """Commits the skipped versions."""
         while page := self._skipped[:_PAGE_SIZE]:
             with self._ports.gateway.index.snapshot() as snapshot:
-                has_notes = cluster_version(snapshot) >= PENDING_FROM_VERSION
-                _, applied_hlc = applied_position(snapshot)
                 new = [
                     each
                     for each in page
@@ -128,26 +118,8 @@ class Retries:
                     self._ports.other.name,
                     each.reason,
                 )
-            if has_notes:
-                await self._commit([each.note for each in new])
-            else:
-                self._owe_sync(min(each.version.hlc for each in page), applied_hlc)
+            await self._commit([each.note for each in new])
             del self._skipped[: len(page)]
-
-    def _owe_sync(self, since_hlc: int, applied_hlc: int) -> None:
-        if self.owed_sync is None:
-            self._sync_due_s = self._clock.monotonic_s() + self._sync_pause_s
-            self._sync_pause_s = min(2 * self._sync_pause_s, _SYNC_PAUSE_S_MAX)
-        else:
-            since_hlc = min(since_hlc, self.owed_sync.since_hlc)
-        self.owed_sync = FullSync(since_hlc=since_hlc, told_from_hlc=applied_hlc)
-
-    def take_due_sync(self) -> FullSync | None:
-        """Returns the owed full sync once it is due. The caller must then run that sync."""
-        if self._clock.monotonic_s() < self._sync_due_s:
-            return None
-        due, self.owed_sync = self.owed_sync, None
-        return due
 
     def measure(self, snapshot: Snapshot) -> None:
         """Updates `backlog` and its metric."""

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import IMPORTS_VERSION
-from rucket.model.identifiers.imported_ids import is_imported
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
     WITHHELD,
 )
-from rucket.state.changes import EntityChange, VersionChange
+from rucket.state.changes import EntityChange
 from rucket.state.entity_kinds import KINDS
 
 if TYPE_CHECKING:
@@ -49,21 +46,8 @@ class Withholding:
     async def filter(self, changes: Sequence[Change]) -> Sequence[Change]:
         """Filters out the entities that the other region does not support, and durably records that
         entities were withheld.
-
-        Raises:
-            RegionRejectedError: The other region could not resolve the ID of an imported version.
         """
         peer_version = self._handshakes.peer_version
-        if peer_version < IMPORTS_VERSION and any(
-            isinstance(each, VersionChange)
-            and each.version
-            and is_imported(each.version.version_id)
-            for each in changes
-        ):
-            raise RegionRejectedError(
-                f"region {self._ports.other.name} cannot store imported objects. Upgrade that "
-                "region and finalize the upgrade"
-            )
         supported = supported_changes(changes, peer_version)
         recorded = self._at_version
         if len(supported) < len(changes) and (recorded is None or recorded > peer_version):

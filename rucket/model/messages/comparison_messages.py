@@ -128,7 +128,7 @@ class StatusQuery(Record, frozen=True, tag=1):
 
     Attributes:
         known_hlc: the `sender_hlc` of the receiver's report that the requester already has.
-        reads_data_status: whether the requester takes `PeerStatus.data` into account.
+        reads_data_status: must be set, or release 0.7.0 refuses the query if it has lost data.
     """
 
     known_hlc: Hlc

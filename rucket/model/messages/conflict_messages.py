@@ -4,7 +4,6 @@
 
     POST  /regions/conflicts    ErasureRequest    ErasureReply
 
-A region that runs an earlier release responds with 404.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
 """The messages for placement group checks and bulk reads between nodes. Performs no I/O.
 
-Nodes send these requests only from cluster version `GROUPS_VERSION` on.
 
 ::
 

@@ -4,7 +4,6 @@
 
     POST  /copies/packed   IDs   a byte for each ID: 1 if the node holds the blob, otherwise 0
 
-A node of an earlier release responds with 405, which confirms no blob.
 """
 
 from __future__ import annotations

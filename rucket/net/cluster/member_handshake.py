@@ -4,14 +4,11 @@ All integers are little-endian::
 
     hello     "RKTM", format_version u16, feature_level u16, newest_version u16
 
-Earlier releases omit `newest_version`, and later releases may append more fields. Nodes with
-different feature levels interoperate, which allows rolling upgrades. A node must check the peer's
-level before it uses a newer protocol feature.
+Later releases may append more fields. The feature level is the newest cluster version that the node
+allows (`rucket.state.cluster_version`). `newest_version` is the newest version that the node
+supports. It exceeds the feature level until the node's upgrade has been finalized.
 
-From level 3 on, the feature level is the newest cluster version that the node allows
-(`rucket.state.cluster_version`). Nodes at level 1 support version 2. `newest_version` is the newest
-version that the node supports. It exceeds the feature level until the node's upgrade has been
-finalized.
+Nodes of the previous release are accepted, which allows rolling upgrades. Older nodes are refused.
 """
 
 from __future__ import annotations
@@ -20,7 +17,7 @@ import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.ports.transport import ConnectionLostError
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, PREVIOUS_CLUSTER_VERSION
 
 if TYPE_CHECKING:
     from rucket.net.sockets.framed_connection import FramedConnection
@@ -34,7 +31,7 @@ _NEWEST: Final = struct.Struct("<H")
 
 
 class MemberHello(NamedTuple):
-    """A decoded hello. If the peer omits `newest_version`, it defaults to the feature level."""
+    """A decoded hello."""
 
     feature_level: int
     newest_version: int
@@ -64,9 +61,14 @@ def decode_member_hello(message: bytes) -> MemberHello:
             f"the peer uses version {format_version} of the node-to-node protocol, but this node "
             f"uses version {MEMBER_PROTOCOL_FORMAT_VERSION}: run the same release on both"
         )
-    if len(message) < _HELLO.size + _NEWEST.size:
-        return MemberHello(feature_level, feature_level)
-    return MemberHello(feature_level, *_NEWEST.unpack_from(message, _HELLO.size))
+    is_complete = len(message) >= _HELLO.size + _NEWEST.size
+    newest_version = _NEWEST.unpack_from(message, _HELLO.size)[0] if is_complete else 0
+    if newest_version < PREVIOUS_CLUSTER_VERSION:
+        raise UnknownHelloError(
+            "the peer runs a release that is too old for a rolling upgrade. Stop all nodes of the "
+            "cluster, install this release on each of them, and then start them"
+        )
+    return MemberHello(feature_level, newest_version)
 
 
 async def exchange_hellos(connection: FramedConnection, feature_level: int) -> MemberHello:

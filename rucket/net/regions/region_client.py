@@ -173,25 +173,25 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         self._send_request(_PIECE_METHOD, f"/uploads/{name}/{upload_id.hex()}/{number}", body)
 
     @override
-    def read_keys(self, request: KeyRequest) -> KeyReply | None:
-        return self._request_if_supported("/keys", request, KeyReply)
+    def read_keys(self, request: KeyRequest) -> KeyReply:
+        return self._request("/keys", request, KeyReply)
 
     @override
-    def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
+    def commit_write(self, write: ConditionalWrite) -> WriteDecision:
         # A repeated write has the same commit ID, so the region commits it only once.
-        return self._request_if_supported("/writes", write, WriteDecision)
+        return self._request("/writes", write, WriteDecision)
 
     @override
-    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
-        return self._request_if_supported("/conflicts", request, ErasureReply)
+    def erase_conflicts(self, request: ErasureRequest) -> ErasureReply:
+        return self._request("/conflicts", request, ErasureReply)
 
     @override
-    def compare(self, request: CompareRequest) -> CompareReply | None:
-        return self._request_if_supported("/compare", request, CompareReply)
+    def compare(self, request: CompareRequest) -> CompareReply:
+        return self._request("/compare", request, CompareReply)
 
     @override
-    def read_backlog(self) -> BacklogReport | None:
-        return self._request_if_supported("/backlog", BacklogQuery(), BacklogReport)
+    def read_backlog(self) -> BacklogReport:
+        return self._request("/backlog", BacklogQuery(), BacklogReport)
 
     @override
     def forward(self, request: ForwardedRequest) -> ForwardedResponse:
@@ -264,7 +264,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     ) -> HttpResponse:
         """Repeats a refused call at further nodes. Returns the first refusal if none accepts it."""
         first, response = self._first_response(lambda node: (self._nodes.index(node), send(node)))
-        if response.status in {HTTPStatus.OK, HTTPStatus.NOT_FOUND}:
+        if response.status == HTTPStatus.OK:
             self._refused_calls.discard((first, path))
             return response
         # One refusal does not justify leaving the node's unfinished uploads. Each path counts
@@ -302,11 +302,8 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     def _send_request(self, method: str, path: str, body: bytes = b"") -> bytes:
         return self._body_of(self._exchange(method, path, body))
 
-    def _request_if_supported(self, path: str, message: Record, kind: type[T]) -> T | None:
-        response = self._exchange("POST", path, self._encode(message))
-        if response.status == HTTPStatus.NOT_FOUND:
-            return None
-        return self._decode_response(self._body_of(response), kind)
+    def _request(self, path: str, message: Record, kind: type[T]) -> T:
+        return self._decode_response(self._send_request("POST", path, self._encode(message)), kind)
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
         def send(node: HttpClient) -> HttpResponse:

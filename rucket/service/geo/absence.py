@@ -26,7 +26,6 @@ from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import majority_of
 from rucket.service.geo.sending.reachability import responsive_peers
-from rucket.service.region_support import are_guarantees_in_force
 from rucket.service.s3.buckets import iter_buckets
 
 if TYPE_CHECKING:
@@ -109,13 +108,6 @@ async def _check_absence(context: ServiceContext, peer: Peer) -> None:
             f"were removed long ago. Bring region {peer.name} back. If that region is lost, check "
             "the rules, run `rucket geo serve --yes`, and repeat this command."
         )
-    with context.index.snapshot() as snapshot:
-        if not are_guarantees_in_force(snapshot, context.settings.other_regions):
-            raise InvalidRequest(
-                f"Region {peer.name} cannot be declared away, because not every region has "
-                "reported a finalized upgrade. An earlier release would serve expired objects "
-                "when it returns. Bring the region back, or remove it from geo.regions."
-            )
     try:
         await peer.ask(peer.region.send_changes, Batch(context.settings.region, (), (BARRIER,)))
     except OperatingError:

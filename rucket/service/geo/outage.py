@@ -55,12 +55,11 @@ async def incoming_backlog(context: ServiceContext, peer: Peer | None) -> Backlo
     if peer is None or not responsive_peers(context, [peer]):
         return BacklogReport()
     try:
-        report = await peer.wait_while_responsive(
+        return await peer.wait_while_responsive(
             lambda: peer.call(peer.requests, _REPORT_TIMEOUT_S, peer.region.read_backlog)
         )
     except OperatingError:
         return BacklogReport()
-    return report or BacklogReport()
 
 
 async def count_held_buckets(context: ServiceContext, region: str) -> int:

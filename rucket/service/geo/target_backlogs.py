@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.identifiers.imported_ids import written_hlc
+from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
 from rucket.service.bucket_replication.notes import (
     COMPARISONS,
     PendingComparison,
@@ -82,7 +82,7 @@ def _removed_regions(snapshot: Snapshot, settings: ServiceSettings) -> dict[str,
         received_hlc = 0 if received is None else received.hlc
         if (
             name not in settings.other_regions
-            and PEER_VERSION.read(snapshot, stream) >= GUARANTEES_VERSION
+            and PEER_VERSION.read(snapshot, stream) >= OLDEST_REGION_VERSION
             and TAKEN_OVER.read(snapshot, stream) != received_hlc
         ):
             found[name] = received_hlc

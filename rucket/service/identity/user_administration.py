@@ -43,7 +43,7 @@ from rucket.state.rows import (
     owner_prefix,
     prefix_end,
 )
-from rucket.state.users.user_view import deleted_hlc_of, is_converted
+from rucket.state.users.user_view import deleted_hlc_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -244,9 +244,7 @@ def _requested_writes(
 ) -> tuple[EntityWrite, ...]:
     changes, values = writes_between(before, after), facts_in(after)
     with context.index.snapshot() as snapshot:
-        # The entities of a user from an earlier release may not have been derived yet.
-        is_comparable = is_converted(snapshot, after.canonical_id)
-        others = [each for each in changes if each.key not in named_keys or not is_comparable]
+        others = [each for each in changes if each.key not in named_keys]
         keys = [key for key in named_keys if all(key != each.key for each in others)]
         named = [EntityWrite(key, values.get(key)) for key in keys]
         return *others, *writes_to_commit(context.settings, snapshot, named)

@@ -16,11 +16,11 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import ServiceUnavailable
-from rucket.model.feature_versions import EPOCH_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION, cluster_version
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.entities import key_of_entity_row
+from rucket.state.replay_versions import EPOCH_VERSION
 from rucket.state.rows import PLACEMENT
 
 if TYPE_CHECKING:

@@ -17,11 +17,11 @@ from msgspec.structs import replace
 from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
 )
-from rucket.model.feature_versions import RECREATION_VERSION
 from rucket.state.access.access_effects import revokes_document
 from rucket.state.buckets.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.registers import RegisterKind, find_register, put_register
+from rucket.state.replay_versions import RECREATION_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
 from rucket.state.buckets.quota_counters import (
@@ -24,6 +23,7 @@ from rucket.state.buckets.quota_counters import (
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA
 from rucket.state.regions.entities import key_of_entity_row, kind_prefix
+from rucket.state.replay_versions import TENANT_LIMITS_VERSION
 from rucket.state.rows import (
     ACCOUNT_USAGE_PREFIX,
     bucket_prefix,

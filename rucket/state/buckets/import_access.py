@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchBucket
-from rucket.model.feature_versions import ADMISSION_VERSION, ARRIVALS_VERSION, IMPORTS_VERSION
 from rucket.model.identifiers.imported_ids import is_imported_from
 from rucket.model.objects.imports import ADDITIONS, IMPORT, import_of, is_importing
 from rucket.ports.index import Table
@@ -15,6 +14,7 @@ from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.restore_notes import is_restored_region
+from rucket.state.replay_versions import ADMISSION_VERSION, ARRIVALS_VERSION, IMPORTS_VERSION
 from rucket.state.rows import (
     JOINED_REGION_NAME,
     find_bucket,

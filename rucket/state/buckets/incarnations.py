@@ -27,7 +27,6 @@ from msgspec.structs import replace
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.encoding.decoders import json_decoder
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.objects.imports import IMPORT
 from rucket.model.records import Incarnation, Register
 from rucket.state.buckets.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
@@ -38,6 +37,7 @@ from rucket.state.regions.registers import (
     find_register,
     put_register,
 )
+from rucket.state.replay_versions import GUARANTEES_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

@@ -9,8 +9,8 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.state.regions.entities import EntityKind, latest_or_present
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.buckets.quotas import QUOTA, BucketQuota, quota_of
-from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
+from rucket.state.replay_versions import QUOTAS_VERSION
 from rucket.state.rows import (
     PART,
     bucket_prefix,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import KEY_USES_VERSION
 from rucket.model.records import Record
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.regions.entities import EntityKind, latest_or_deleted, put_entity
+from rucket.state.replay_versions import KEY_USES_VERSION
 from rucket.state.rows import Codec, find_access_key
 
 if TYPE_CHECKING:

@@ -13,7 +13,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.model.errors import EntityAlreadyExists
-from rucket.model.feature_versions import SERVICE_KEYS_VERSION
 from rucket.model.records import Record
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.entities import (
@@ -24,6 +23,7 @@ from rucket.state.regions.entities import (
     latest_or_present,
     put_entity,
 )
+from rucket.state.replay_versions import SERVICE_KEYS_VERSION
 from rucket.state.rows import Codec, find_access_key
 
 if TYPE_CHECKING:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION, SESSIONS_VERSION
 from rucket.model.records import Record
 from rucket.state.regions.entities import (
     EntityKind,
     latest_or_deleted,
     latest_or_present,
 )
+from rucket.state.replay_versions import GUARANTEES_VERSION, SESSIONS_VERSION
 from rucket.state.rows import Codec
 
 

@@ -23,12 +23,12 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.buckets.configurations import decode_configuration
 from rucket.model.buckets.notifications import NOTIFICATION, StoredNotifications
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.feature_versions import NOTIFICATIONS_VERSION
 from rucket.model.records import Record, StreamPosition
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import Encoding, Note
+from rucket.state.replay_versions import NOTIFICATIONS_VERSION
 from rucket.state.rows import (
     BUCKET,
     STREAM_POSITION,

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.feature_versions import GRANT_TIMES_VERSION
 from rucket.ports.index import Snapshot, Table
 from rucket.state.access.access_effects import deletes_record, disables_group
 from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.iam.user_facts import stored_facts, with_facts
 from rucket.state.regions.entities import ENTITY
+from rucket.state.replay_versions import GRANT_TIMES_VERSION
 from rucket.state.rows import USER
 from rucket.state.users.user_view import is_converted
 

@@ -35,12 +35,6 @@ from rucket.model.buckets.configurations import (
 )
 from rucket.model.buckets.suspensions import DISPUTED_LIFECYCLE
 from rucket.model.entities import Entity
-from rucket.model.feature_versions import (
-    FURTHER_KEYS_VERSION,
-    GRANT_TIMES_VERSION,
-    GUARANTEES_VERSION,
-    RESTRICTIONS_VERSION,
-)
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
 from rucket.model.records import Record
 from rucket.ports.index import Table
@@ -86,6 +80,12 @@ from rucket.state.grants.setting_conflicts import disputed_documents, update_con
 from rucket.state.grants.setting_values import setting_value
 from rucket.state.regions.entities import ENTITY, entity_row_key, key_of_entity_row
 from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUEST
+from rucket.state.replay_versions import (
+    FURTHER_KEYS_VERSION,
+    GRANT_TIMES_VERSION,
+    GUARANTEES_VERSION,
+    RESTRICTIONS_VERSION,
+)
 from rucket.state.rows import ACCESS_KEY, BUCKET, Codec, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.policy.principal_tags import NOBODY, allowed_principals, rewrite_principals, with_tag
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.holders import arn_of_user, find_holder, find_iam_user_by_id
 from rucket.state.iam.indexing import requested_user_name
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.legacy_grants import grantee_of
+from rucket.state.replay_versions import GUARANTEES_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Container

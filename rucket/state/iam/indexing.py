@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.feature_versions import IAM_VERSION
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam import kinds, links
 from rucket.state.iam.kinds import values_of
@@ -15,6 +14,7 @@ from rucket.state.iam.links import Link, links_to, name_link, replace_links
 from rucket.state.iam.lookups import find_claim
 from rucket.state.iam.user_facts import MEMBERSHIP, USER_ATTACHMENT, USER_BOUNDARY, USER_NAME
 from rucket.state.regions.entities import find_entity, purge_entity
+from rucket.state.replay_versions import IAM_VERSION
 from rucket.state.rows import find_user, find_user_name
 
 if TYPE_CHECKING:

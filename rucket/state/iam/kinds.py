@@ -12,7 +12,6 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.records import Hlc, Record
 from rucket.state.regions.entities import (
     EntityKind,
@@ -23,6 +22,7 @@ from rucket.state.regions.entities import (
     latest_or_present,
     never,
 )
+from rucket.state.replay_versions import IAM_VERSION
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:

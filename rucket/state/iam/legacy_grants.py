@@ -18,12 +18,13 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import BOUND_GRANTS_VERSION, GUARANTEES_VERSION
+from rucket.model.feature_versions import BOUND_GRANTS_VERSION
 from rucket.policy.principal_tags import FORMER, NOBODY
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.holders import find_holder
 from rucket.state.regions.entities import EntityKind, latest_or_present
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import JOINED_REGION_NAME, Codec
 
 if TYPE_CHECKING:

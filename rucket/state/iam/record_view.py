@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.feature_versions import DELETION_MARKERS_VERSION
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.indexing import index_record, owner_problems, purge_record
 from rucket.state.iam.kinds import DELETED, RECORD, RECORD_KINDS, RecordType
 from rucket.state.iam.preconditions import check_record_writes, rejection_of
 from rucket.state.regions.entities import put_entity
+from rucket.state.replay_versions import DELETION_MARKERS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,7 +14,6 @@ import msgspec
 from rucket.model.buckets.quotas import BucketQuota
 from rucket.model.buckets.rate_limits import RateLimits
 from rucket.model.entities import EntityWrite
-from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.state.iam.kinds import Tag, iam_kind
 from rucket.state.regions.entities import (
     EntityKind,
@@ -24,6 +23,7 @@ from rucket.state.regions.entities import (
     latest_or_present,
     never,
 )
+from rucket.state.replay_versions import TENANT_LIMITS_VERSION
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:

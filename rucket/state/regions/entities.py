@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from rucket.model.entities import Entity, EntityKey, EntityWrite
-from rucket.model.feature_versions import ENTITIES_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
+from rucket.state.replay_versions import ENTITIES_VERSION
 from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:

@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.records import VersionHistory
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -43,6 +42,7 @@ from rucket.state.commands import (
 from rucket.state.notes import Note, unsigned
 from rucket.state.regions.causality import is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import (
     JOINED_REGION_NAME,
     NEXT_BUCKET_ID,

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import RETURNED_VERSIONS_VERSION
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import Note
+from rucket.state.replay_versions import RETURNED_VERSIONS_VERSION
 from rucket.state.rows import JOINED_REGION_NAME, Codec
 
 if TYPE_CHECKING:

@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.entities import EntityKey
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.setting_requests import SettingRequest
 from rucket.ports.index import Table
 from rucket.state.commands import PutBucketConfiguration
 from rucket.state.regions.entities import ENTITY, EntityKind, kind_prefix, latest_or_present
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import Codec, prefix_end
 
 if TYPE_CHECKING:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import NoSuchNode, RegionNeedsNode
-from rucket.model.feature_versions import JOINING_VERSION, SLOTS_VERSION
 from rucket.model.records import AgreedPlacement, ClusterNode, NodeState
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Committed, Outcome, Rejected
+from rucket.state.replay_versions import JOINING_VERSION, SLOTS_VERSION
 from rucket.state.rows import (
     AGREED_PLACEMENT,
     CLUSTER_NODES_MAX,

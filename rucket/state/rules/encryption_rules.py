@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import ServiceUnavailable
-from rucket.model.feature_versions import MASTER_KEYS_VERSION, SHARED_SETTINGS_VERSION
+from rucket.model.feature_versions import SHARED_SETTINGS_VERSION
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import SHARED_SETTINGS
@@ -34,6 +34,7 @@ from rucket.state.keys.master_key_usage import (
 from rucket.state.keys.master_keys import DECLARED_KEYS, MASTER_KEYS, accepts_key, after_declaration
 from rucket.state.keys.shared_settings import STORED_SETTINGS, settings_after, shared_settings
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.replay_versions import MASTER_KEYS_VERSION
 from rucket.state.rows import CONFLICT, UPLOAD, find_upload, upload_row_key
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.object_versions import find_version, replace_metadata

@@ -13,7 +13,6 @@ import msgspec
 from msgspec.structs import replace
 
 from rucket.model.errors import InvalidBucketState, NoSuchUpload, PreconditionFailed
-from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.identifiers.version_ids import version_id_of
@@ -32,6 +31,7 @@ from rucket.state.commands import AbortMultipartUpload, ChangeObject, PutBucketC
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, quota_refusal
 from rucket.state.regions.causality import is_newer, with_change_timestamps
+from rucket.state.replay_versions import IMPORTS_VERSION
 from rucket.state.rows import find_bucket, find_statistics, find_upload
 from rucket.state.rules.bucket_rules import put_configuration
 from rucket.state.rules.multipart_rules import abort_upload

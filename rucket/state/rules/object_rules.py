@@ -20,11 +20,6 @@ from rucket.model.errors import (
     NoSuchVersion,
     PreconditionFailed,
 )
-from rucket.model.feature_versions import (
-    GUARANTEES_VERSION,
-    RELEASED_HOLDS_VERSION,
-    TAG_TIMES_VERSION,
-)
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
@@ -43,6 +38,11 @@ from rucket.state.regions.causality import (
     with_change_timestamps,
 )
 from rucket.state.regions.removals import as_replacement, record_replacement
+from rucket.state.replay_versions import (
+    GUARANTEES_VERSION,
+    RELEASED_HOLDS_VERSION,
+    TAG_TIMES_VERSION,
+)
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.blind_deletions import record_blind_deletion

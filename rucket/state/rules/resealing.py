@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.credentials.service_keys import SERVICE_KEY
@@ -17,6 +16,7 @@ from rucket.state.credentials.session_kinds import SESSION_KEY
 from rucket.state.declarations import DECLARED_SECRET
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.regions.entities import find_entity, put_entity
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import ACCESS_KEY, find_access_key
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import ADVANCING_STREAMS_VERSION, GUARANTEES_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import EndStream, NoteStream
 from rucket.state.notes import Note, unsigned
 from rucket.state.outcomes import Committed, Outcome
+from rucket.state.replay_versions import ADVANCING_STREAMS_VERSION, GUARANTEES_VERSION
 from rucket.state.rows import STREAM_POSITION, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:

@@ -10,12 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import (
-    BOUND_GRANTS_VERSION,
-    IMPORTS_VERSION,
-    QUOTAS_VERSION,
-    TENANT_LIMITS_VERSION,
-)
+from rucket.model.feature_versions import BOUND_GRANTS_VERSION
 from rucket.ports.index import Table
 from rucket.state.buckets.account_quotas import accounts_with_quota, sync_account_quota
 from rucket.state.buckets.import_access import sync_all_import_flags
@@ -25,6 +20,7 @@ from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.legacy_grants import record_upgrade
 from rucket.state.outcomes import Committed
 from rucket.state.regions.entities import supports_entities
+from rucket.state.replay_versions import IMPORTS_VERSION, QUOTAS_VERSION, TENANT_LIMITS_VERSION
 from rucket.state.rows import USER
 from rucket.state.users.user_names import index_user
 from rucket.state.users.user_view import convert_user

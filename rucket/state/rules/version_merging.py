@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.records import NULL_VERSION, VersionHistory
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Committed, Conflicted, Outcome
@@ -38,6 +37,7 @@ from rucket.state.regions.causality import (
     without_obsolete_marks,
 )
 from rucket.state.regions.returned_versions import record_if_returned
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import TRANSFERS_ID, find_bucket, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket

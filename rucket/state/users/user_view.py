@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchAccessKey, NoSuchUser, UserAlreadyExists
-from rucket.model.feature_versions import FINAL_DELETIONS_VERSION
 from rucket.model.records import Register
 from rucket.ports.index import Table
 from rucket.state.buckets.account_quotas import sync_account_quota
@@ -34,6 +33,7 @@ from rucket.state.iam.user_facts import (
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.entities import find_entity, purge_entity
 from rucket.state.regions.registers import RegisterKind, find_register, put_register, record_change
+from rucket.state.replay_versions import FINAL_DELETIONS_VERSION
 from rucket.state.rows import USER, find_access_key, find_user, find_user_name, prefix_end
 from rucket.state.users.legacy_users import inferred_facts
 from rucket.state.users.user_merging import (

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteCondition, DeleteObject
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import JOINED_REGION_NAME, find_bucket
 from rucket.state.versions.lock_history import LockHistory, with_terms
 from rucket.state.versions.object_lock import lock_clock_ms

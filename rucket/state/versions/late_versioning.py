@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import (
@@ -37,6 +36,7 @@ from rucket.state.regions.causality import (
     with_change_timestamps,
 )
 from rucket.state.regions.registers import RegisterKind, find_register, put_register
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import (
     CONFLICT,
     OBJECT,

@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import ARRIVALS_VERSION, MOVES_VERSION
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.causality import is_newer
+from rucket.state.replay_versions import ARRIVALS_VERSION, MOVES_VERSION
 from rucket.state.rows import (
     CONTENT,
     OBJECT,

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.records import LastChanges, Tombstone, VersionHistory
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.causality import change_timestamps
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.versions.lock_history import LockHistory, merged_tombstones, with_terms
 from rucket.state.versions.object_versions import name_of
 

@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.feature_versions import (
-    FOREIGN_TOMBSTONES_VERSION,
-    GUARANTEES_VERSION,
-    MOVES_VERSION,
-)
 from rucket.model.hlc import physical_ms_of
 from rucket.model.records import NULL_VERSION, Conflict, Content, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Committed, Outcome
+from rucket.state.replay_versions import (
+    FOREIGN_TOMBSTONES_VERSION,
+    GUARANTEES_VERSION,
+    MOVES_VERSION,
+)
 from rucket.state.rows import (
     CONFLICT,
     TOMBSTONE,

@@ -14,7 +14,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.identifiers.imported_ids import (
     FOREIGN_ID,
     foreign_id_of,
@@ -30,6 +29,7 @@ from rucket.model.objects.imports import IMPORT
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
+from rucket.state.replay_versions import IMPORTS_VERSION
 from rucket.state.rows import (
     decode_ordered,
     name_of_null_version,

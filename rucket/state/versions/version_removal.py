@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 
 from rucket.model.errors import AccessDenied
-from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.causality import change_timestamps, with_change_timestamps
+from rucket.state.replay_versions import CHECKED_REMOVALS_VERSION
 from rucket.state.rows import find_object_with_content, find_statistics
 from rucket.state.versions import object_lock
 from rucket.state.versions.lock_history import (

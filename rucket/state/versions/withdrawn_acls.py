@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import Tombstone, VersionHistory
 from rucket.state.cluster_version import cluster_version
@@ -25,6 +24,7 @@ from rucket.state.regions.causality import (
     version_vector_of,
     with_change_timestamps,
 )
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.versions.tombstone_merging import LOST_ACL, LOST_TAGS
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.store.blobs.slot_disks import SlotDisks
 from rucket.store.checkpoints.metadata_space import MetadataSpace
-from rucket.wire import app
+from rucket.wire import s3_requests
 from rucket.wire.internode import link_server
 from rucket.wire.s3.protocol.put_guard import PutGuard
 from rucket_platform.histories.linearizability import ConsistencyError
@@ -252,7 +252,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "a stale refusal reaches the client": PlantedBug(
         "key-changes-on-a-lagging-node",
         ValidKeyRefusedError,
-        [(app, "PutGuard", partial(PutGuard, is_accepted=True))],
+        [(s3_requests, "PutGuard", partial(PutGuard, is_accepted=True))],
     ),
     "the blob link confirms uploads that it has not written": PlantedBug(
         "power-cut", TooFewCopiesError, [(link_server._Upload, "write", lambda *_: None)]

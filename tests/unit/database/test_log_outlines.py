@@ -8,8 +8,8 @@ from rucket import removal
 from rucket.database.batches import decode_entries, decode_outline, outline_of
 from rucket.database.log_reader import DatabaseLogReader
 from rucket.model.errors import CorruptionError
-from rucket.model.feature_versions import LOG_OUTLINES_VERSION
 from rucket.model.records import Content
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import (
     CreateBucket,
     ForgetGarbage,
@@ -26,9 +26,11 @@ STORED = PutObject(an_id(4), 1, "stored", metadata(), in_blobs(4))
 COLLECTED = ForgetGarbage(an_id(5), (an_id(9),))
 
 
-def _written(version):
+def _written():
     database = WrittenDatabase()
-    database.write(RaiseClusterVersion(an_id(1), version), CreateBucket(an_id(2), "b", OWNER_ID))
+    database.write(
+        RaiseClusterVersion(an_id(1), NEWEST_CLUSTER_VERSION), CreateBucket(an_id(2), "b", OWNER_ID)
+    )
     database.write(INLINE, STORED, COLLECTED)
     return database
 
@@ -38,7 +40,7 @@ def _commands(entries):
 
 
 def test_only_a_reader_of_the_whole_log_receives_inline_bodies():
-    database = _written(LOG_OUTLINES_VERSION)
+    database = _written()
 
     outline = DatabaseLogReader(database, outlines=True).read(2, 5, 1 << 20)
 
@@ -48,16 +50,8 @@ def test_only_a_reader_of_the_whole_log_receives_inline_bodies():
     assert _commands(DatabaseLogReader(database).read(2, 5, 1 << 20)) == [INLINE, STORED, COLLECTED]
 
 
-def test_batches_keep_the_released_encoding_until_the_upgrade_is_finalized():
-    database = _written(LOG_OUTLINES_VERSION - 1)
-
-    assert {batch.entries[0] for batch, _ in database.log} == {1}
-    outline = DatabaseLogReader(database, outlines=True).read(2, 5, 1 << 20)
-    assert _commands(outline) == [INLINE, STORED, COLLECTED]
-
-
 def test_damage_anywhere_in_a_batch_with_an_outline_is_detected():
-    batch, _ = _written(LOG_OUTLINES_VERSION).log[-1]
+    batch, _ = _written().log[-1]
     data = batch.entries
 
     for place in range(len(data)):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from rucket.model.feature_versions import SLOTS_VERSION
 from rucket.model.records import AgreedPlacement, NodeState, PlacementChoice
 from rucket.state.commands import (
     ChangeClusterNode,
@@ -10,6 +9,7 @@ from rucket.state.commands import (
     ForgetCluster,
     RaiseClusterVersion,
 )
+from rucket.state.replay_versions import SLOTS_VERSION
 from rucket.state.rows import agreed_placement
 from tests.unit.state.applied_log import AppliedLog
 

@@ -107,10 +107,7 @@ def decommission_node(
 
 
 def _wait_until_safe_to_destroy(client: AdminClient, name: str) -> None:
-    """Wait until the node passes the `safe-to-destroy` check.
-
-    Returns immediately if the server does not support that check.
-    """
+    """Wait until the node passes the `safe-to-destroy` check."""
 
     def find_blocker() -> Blocker | None:
         try:

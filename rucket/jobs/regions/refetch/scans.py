@@ -26,7 +26,6 @@ from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import EncryptionKeyError
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.messages.refetch_messages import CheckRequest
 from rucket.model.names import BlobId
@@ -45,7 +44,6 @@ from rucket.service.geo.refetch.stored_versions import (
 from rucket.service.s3.ingest import applied_hlc
 from rucket.service.suspect_blobs import SUSPECTS, commit_notes, suspect_blobs
 from rucket.state.changes import VersionChange
-from rucket.state.cluster_version import cluster_version
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, cluster_nodes, filter_referenced, find_bucket
 from rucket.state.versions.object_versions import find_version
@@ -109,7 +107,7 @@ def _read_rows(
             version = LostVersion(change.bucket_id, change.bucket_name, change.key, change.version)
             rows.append(_Row(version, *found))
     following = ranges.range_after(snapshot, page.range)
-    if following is None and cluster_version(snapshot) >= GUARANTEES_VERSION:
+    if following is None:
         return rows, _FIRST_HIDDEN_RANGE if conflicts_of(snapshot, b"", 1) else None
     return rows, following
 

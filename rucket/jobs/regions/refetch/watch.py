@@ -12,7 +12,7 @@ from rucket.model.messages.refetch_messages import CheckRequest
 from rucket.ports.tasks import next_poll
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.status import view_data
-from rucket.service.suspect_blobs import SuspectQueue, commit_notes, supports_refetch
+from rucket.service.suspect_blobs import SuspectQueue, commit_notes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -53,8 +53,6 @@ class LossWatch:
         """Reports the losses, and requests a check at first and whenever the devices change."""
         context, settings = self._context, self._context.settings
         with context.index.snapshot() as snapshot:
-            if not supports_refetch(snapshot):
-                return
             for region in (settings.region, *settings.other_regions):
                 self._observer.has_lost(region, view_data(snapshot, settings, region).lost)
             known = notes.REQUESTS[notes.Check.PRESENCE][notes.DEVICES].read(snapshot)

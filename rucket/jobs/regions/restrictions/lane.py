@@ -20,19 +20,14 @@ import msgspec
 
 from rucket.jobs.regions.removals import gap_of
 from rucket.jobs.regions.restrictions.outbox import Outbox
+from rucket.jobs.regions.withholding import supported_changes
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.feature_versions import (
-    GUARANTEES_VERSION,
-    PERMISSION_STATUS_VERSION,
-    RESTRICTIONS_VERSION,
-)
 from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
-from rucket.service.geo.compatibility.grants import for_earlier_release
 from rucket.service.geo.permissions.grant_order import (
     delivery_report,
     forget_removed_regions,
@@ -45,9 +40,7 @@ from rucket.service.geo.progress.stream_notes import (
     LaneProgress,
 )
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.changes import BucketChange, EntityChange, VersionChange
-from rucket.state.cluster_version import cluster_version
-from rucket.state.entity_kinds import KINDS
+from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -77,7 +70,6 @@ _GRANT_POLL_S: Final = 0.5
 _REFRESH_S: Final = 5.0
 """The interval of handshakes, of unchanged reports, and of commits of the position."""
 
-_UPGRADE_POLL_S: Final = 1.0
 _LIST_INTERVAL_S: Final = 1.0
 _HEAD_START_S_MAX: Final = 2.0
 _HEAD_START_POLL_S: Final = 0.005
@@ -173,14 +165,14 @@ class RestrictionLane:
         if (outbox := self._outbox) is None:
             return StepResult(_POLL_S)
         found = await self._ports.tasks.run_blocking(self._read, outbox, self.stream_progress())
-        has_read, report, local_version = found
+        has_read, report = found
         if report is None:
             self.reset()
             return StepResult(_POLL_S)
         report, has_sent = self._with_removals(report, outbox), False
         if self._now_s() >= self._retry_at_s:
             try:
-                has_sent = await self._send(outbox, report, local_version)
+                has_sent = await self._send(outbox, report)
             except (RegionUnreachableError, RegionRejectedError) as error:
                 _logger.debug("restrictions for region %s: %s", self._ports.other.name, error)
                 # The lane keeps reading the log, so that it is up to date when the link returns.
@@ -189,7 +181,7 @@ class RestrictionLane:
         if not outbox.has_settings:
             self._sent_number = outbox.position.sequence_number
         # A commit that hangs must not delay a queued change.
-        if outbox.is_empty and local_version >= RESTRICTIONS_VERSION:
+        if outbox.is_empty:
             await self._save(outbox, report)
         if has_read or has_sent:
             return StepResult(0.0)
@@ -204,8 +196,7 @@ class RestrictionLane:
 
     def _lacks_removals(self, report: GrantOrder) -> bool:
         """Returns whether a grant in the other region would have to wait for a later report."""
-        is_supported = self._peer_version >= GUARANTEES_VERSION
-        return is_supported and report.progress.removals_hlc() < self._removal_hlc
+        return report.progress.removals_hlc() < self._removal_hlc
 
     def _needs_removals(self, report: GrantOrder) -> bool:
         """Returns whether removals must overtake the stream."""
@@ -245,7 +236,7 @@ class RestrictionLane:
 
     def _read(
         self, outbox: Outbox, recent: DeliveryProgress | None
-    ) -> tuple[bool, GrantOrder | None, int]:
+    ) -> tuple[bool, GrantOrder | None]:
         if recent is not None:
             # Storing a report adds a progress record, which must not cause another report.
             recent = msgspec.structs.replace(recent, hlc=min(recent.hlc, outbox.moved_hlc))
@@ -259,7 +250,7 @@ class RestrictionLane:
             self._is_backfilling = has_third_region and may_lack_removals(
                 snapshot, self._ports.stream
             )
-            version, self._epoch_hlc = cluster_version(snapshot), authorization_epoch(snapshot)
+            self._epoch_hlc = authorization_epoch(snapshot)
             if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
                 self._holds = grants_waiting_for(snapshot, self._ports.other.name)
                 self._listed_at_s = self._now_s()
@@ -267,20 +258,19 @@ class RestrictionLane:
             # The other region may have lost what the lane has sent.
             self._rescanned = self._gap
             outbox.rescan(self._gap[0])
-        return outbox.collect(), report, version
+        return outbox.collect(), report
 
-    async def _send(self, outbox: Outbox, report: GrantOrder, local_version: int) -> bool:
+    async def _send(self, outbox: Outbox, report: GrantOrder) -> bool:
         """Sends one message if there is any news. Returns whether changes were delivered."""
         ports, queued = self._ports, outbox.peek(_CHANGES_PER_MESSAGE)
         await self._refresh_handshake(outbox)
-        orders_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
         has_news = self._now_s() - self._sent_at_s >= self._report_interval_s(report)
-        if not queued and not (orders_grants and has_news):
+        if not queued and not has_news:
             return False
-        changes = [each for each in queued if self._is_supported(each)]
+        changes = supported_changes(list(queued), self._peer_version)
         # The receiver knows whether a deleted and recreated bucket has been deleted there yet.
         current = [BucketChange(c.name) if isinstance(c, BucketChange) else c for c in changes]
-        page_hlc = self._page_hlc if orders_grants else None
+        page_hlc = self._page_hlc
         sent = await ports.tasks.run_blocking(
             partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
         )
@@ -291,13 +281,12 @@ class RestrictionLane:
         )
         # The batch comes from the index, which can be far ahead of the lane's position.
         claimed = await ports.tasks.run_blocking(self._applied) if queued else None
-        if claimed is not None and orders_grants and self._lost is None:
+        if claimed is not None and self._lost is None:
             # The other region may store the claim although this process never sees the response.
             outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
-        if orders_grants:
-            # A revocation must be sent even if this region cannot commit. `_save` tries again.
-            with suppress(OperatingError, TimeoutError):
-                await ports.gateway.tasks.within(_CLAIM_WAIT_S_MAX, self._store_claim(outbox))
+        # A revocation must be sent even if this region cannot commit. `_save` tries again.
+        with suppress(OperatingError, TimeoutError):
+            await ports.gateway.tasks.within(_CLAIM_WAIT_S_MAX, self._store_claim(outbox))
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
         order = msgspec.structs.replace(
             report,
@@ -305,16 +294,14 @@ class RestrictionLane:
             lost=self._lost,
             resumed_hlc=self._started_hlc if self._lost else 0,
         )
-        batch = _ordered(sent.batch, queued, order, orders_grants=orders_grants)
-        if orders_grants or batch.changes:
-            response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
-            if local_version >= PERMISSION_STATUS_VERSION:
-                self._peer_grants = response.pending_grants
-            if known := [each.hlc for each in (claimed, self._lost) if each and orders_grants]:
-                outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
-            if Result.AHEAD in response.results:
-                self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
-                return False
+        batch = _ordered(sent.batch, queued, order)
+        response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
+        self._peer_grants = response.pending_grants
+        if known := [each.hlc for each in (claimed, self._lost) if each]:
+            outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
+        if Result.AHEAD in response.results:
+            self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
+            return False
         self._page_hlc = 0 if batch.pending is None else batch.pending.next_hlc
         self._reported, self._sent_at_s = report, self._now_s()
         needed = (each.needs_hlc for each in queued.values() if each is not None)
@@ -340,16 +327,10 @@ class RestrictionLane:
             return _REPORT_S
         return _REMOVAL_REPORT_S if self._lacks_removals(report) else _URGENT_REPORT_S
 
-    def _is_supported(self, change: Change) -> bool:
-        if not isinstance(change, EntityChange):
-            return True
-        return KINDS[change.key.kind].since_version <= self._peer_version
-
     async def _refresh_handshake(self, outbox: Outbox) -> None:
         """Learns the other region's cluster version, and keeps the connection open."""
         ports = self._ports
-        interval_s = _REFRESH_S if self._peer_version >= RESTRICTIONS_VERSION else _UPGRADE_POLL_S
-        if self._now_s() - self._handshake_at_s < interval_s:
+        if self._now_s() - self._handshake_at_s < _REFRESH_S:
             return
         found = await ports.tasks.run_blocking(ports.other.handshake, ports.gateway.settings.region)
         if (found.protocol_version, found.region) != (PROTOCOL_VERSION, ports.other.name):
@@ -395,10 +376,8 @@ class RestrictionLane:
         self._saved, self._stored_acl_hlc = progress, hlc
 
 
-def _ordered(
-    batch: Batch, queued: dict[Change, Origin | None], report: GrantOrder, *, orders_grants: bool
-) -> Batch:
-    """Adds what the receiver needs to order grants, or removes the grants if it cannot do that."""
+def _ordered(batch: Batch, queued: dict[Change, Origin | None], report: GrantOrder) -> Batch:
+    """Adds what the receiver needs to order grants."""
     progress, cleared, prerequisites = report.progress, [], {}
     for change, origin in queued.items():
         if origin is None:
@@ -410,8 +389,6 @@ def _ordered(
             prerequisites[origin.hlc] = origin.needs_hlc
         if origin.needs_hlc <= progress.complete_hlc(scope):
             cleared.append(origin.hlc)
-    if not orders_grants:
-        return for_earlier_release(batch, frozenset(cleared), progress.complete_hlc())
     progress = msgspec.structs.replace(progress, prerequisites=prerequisites)
     order = msgspec.structs.replace(report, progress=progress, cleared=tuple(cleared))
     return msgspec.structs.replace(batch, order=order)

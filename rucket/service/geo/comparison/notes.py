@@ -10,12 +10,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import ADMISSION_VERSION, RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.messages.comparison_messages import Horizon, PassReport, Trigger
 from rucket.model.records import Hlc, Record
 from rucket.service.commits import new_commit_id, store_notes
-from rucket.state.cluster_version import cluster_version
 from rucket.state.notes import Note
 from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.rows import Codec, applied_position, next_bucket_id
@@ -49,14 +47,12 @@ class Obstacle(Record, frozen=True):
     Attributes:
         is_failure: False if the comparison is only waiting for replication to catch up.
         trigger_id, hlc: the local trigger and timestamp when the obstacle was recorded.
-        is_unsupported: whether the peer's release cannot compare regions.
     """
 
     reason: str
     trigger_id: bytes
     is_failure: bool
     hlc: Hlc
-    is_unsupported: bool = False
 
 
 class PairState(Record, frozen=True):
@@ -151,7 +147,7 @@ def is_outdated(
 def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[str]:
     """Returns the peers that may hold changes from a lost region that this region still lacks.
 
-    A peer that has never responded to a comparison is omitted, because its release may be too old.
+    A peer that has never responded to a comparison is omitted, because it may be new.
     """
     awaited = []
     for name in other_regions:
@@ -212,11 +208,10 @@ def purge_horizon(snapshot: Snapshot, now_ms: int) -> int:
 
 
 async def record_baseline(context: ServiceContext) -> None:
-    """Records what earlier releases left unrecorded, once they can no longer run in this region."""
+    """Records what earlier releases left unrecorded."""
     notes = []
     with context.index.snapshot() as snapshot:
-        is_recorded = _BASELINE.read(snapshot) is not None
-        if not is_recorded and cluster_version(snapshot) >= RECORDED_PURGES_VERSION:
+        if _BASELINE.read(snapshot) is None:
             baseline = baseline_hlc(snapshot, context.clock.wall_ms())
             notes.append(_BASELINE.update(baseline))
     if notes:
@@ -237,8 +232,7 @@ async def extend_horizon(context: ServiceContext, horizon: Horizon) -> None:
     A new or emptied region never receives the purged tombstones, so it would otherwise accept the
     deleted versions from a region with old state.
     """
-    if context.index.read(cluster_version) >= ADMISSION_VERSION:
-        await _store(context, horizon)
+    await _store(context, horizon)
 
 
 async def _store(context: ServiceContext, added: Horizon) -> None:
@@ -248,7 +242,7 @@ async def _store(context: ServiceContext, added: Horizon) -> None:
         if added.hlc > known.hlc:
             notes.append(PURGED.update(added.hlc))
         members = tuple(sorted({*known.regions, *added.regions}))
-        if members and cluster_version(snapshot) >= ADMISSION_VERSION:
+        if members:
             note = _MEMBERS.update(members)
             if note.value != _MEMBERS.encoded(snapshot):
                 notes.append(note)
@@ -257,7 +251,7 @@ async def _store(context: ServiceContext, added: Horizon) -> None:
 
 
 def _inferred_members(snapshot: Snapshot, settings: ServiceSettings) -> tuple[str, ...]:
-    """Returns the members at the time of a purge that happened before `ADMISSION_VERSION`.
+    """Returns the members at the time of a purge that happened before members were recorded.
 
     A purge follows a finished pass from every member. That pass is forgotten if the member loses
     data or is removed.

@@ -15,7 +15,6 @@ from rucket.service.geo.comparison.notes import PAIRS, commit_notes, is_outdated
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.status import RegionData, request_checks, view_data
 from rucket.service.s3.lifecycle_rules import matches_prefix, rules_of
-from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
@@ -122,15 +121,10 @@ async def request_comparison(context: ServiceContext, request: VerifyRequest | N
         request: The operator's options. Without a request, the regions compare only their metadata.
 
     Raises:
-        InvalidRequest: No other regions are configured, or the data cannot be checked yet.
+        InvalidRequest: No other regions are configured.
     """
     _check_regions(context)
     rate = request.max_bytes_per_s if request is not None and request.data else None
-    if rate is not None and not context.index.read(supports_refetch):
-        raise InvalidRequest(
-            "This region cannot check its stored data, because its cluster version is too old. "
-            "Finalize the upgrade first."
-        )
     return await _start(context, None, rate)
 
 

@@ -21,9 +21,8 @@ from rucket.service.geo.comparison.notes import PAIRS, TRIGGER, recorded_horizon
 from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.refetch.serving import serve_data
-from rucket.service.geo.refetch.status import data_status, describe_loss
+from rucket.service.geo.refetch.status import data_status
 from rucket.state.job_controls import read_job_controls
-from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 
@@ -56,8 +55,6 @@ def unavailability(snapshot: Snapshot, region: str) -> str:
     """Returns why the local region cannot take part in a comparison, or an empty string."""
     if not joined_region_name(snapshot):
         return f"region {region} has not joined the other regions. Run `rucket geo join` there"
-    if not supports_entities(snapshot):
-        return f"the cluster version of region {region} is too old. Finalize its upgrade"
     if JobName.REGION_COMPARISON in read_job_controls(snapshot).paused:
         return f"the job {JobName.REGION_COMPARISON} is paused in region {region}. Resume the job"
     return ""
@@ -77,9 +74,6 @@ def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot)
             trigger = TRIGGER.read(snapshot)
             horizon = recorded_horizon(snapshot, context.settings)
             data = data_status(snapshot, context.settings, request.region)
-            if data is not None and data.lost_count and not query.reads_data_status:
-                # The requester would report the regions as equal, and permit its own removal.
-                raise RegionRejectedError(describe_loss(context.settings.region, data))
             position = applied_position(snapshot)
             body = PeerStatus(*position, trigger, report_hlc, report, horizon, data=data)
         case RangeDigest():

@@ -13,13 +13,11 @@ import msgspec
 from typing_extensions import override
 
 from rucket.model.errors import InvalidRequest
-from rucket.model.feature_versions import ADMISSION_VERSION, EXPIRATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.ports.index import Table
 from rucket.service.commits import store_notes
 from rucket.service.geo.membership.former_peers import unconfigured_peers
 from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject
 from rucket.state.regions.restore_notes import (
     BACKED_UP_REGION,
@@ -79,8 +77,7 @@ async def record_empty_start(context: ServiceContext) -> None:
         if snapshot.scan(Table.BUCKETS, b"", None, 1):
             return
         is_empty = next_bucket_id(snapshot) == 1 and bool(stored_region_name(snapshot))
-        is_due = is_empty and cluster_version(snapshot) >= ADMISSION_VERSION
-        if not is_due or first_peers(snapshot) or not peers:
+        if not is_empty or first_peers(snapshot) or not peers:
             return
     await store_notes(context, REJOIN_STREAM, FIRST_PEERS.update(peers))
 
@@ -88,14 +85,12 @@ async def record_empty_start(context: ServiceContext) -> None:
 async def record_origin(context: ServiceContext, backup: IndexReader) -> bool:
     """Records and returns whether the backup that is being restored belongs to a region."""
     name = await context.tasks.run_blocking(backup.read, _backed_up_region)
-    version, notes = context.index.read(cluster_version), []
-    if name is not None and version >= EXPIRATIONS_VERSION:
+    notes = []
+    if name is not None:
         deadline_ms = _NO_DEADLINE_MS if name else context.clock.wall_ms() + _REJOIN_MS
         notes.append(REJOIN_DEADLINE.update(deadline_ms))
-    if version >= ADMISSION_VERSION:
-        notes.append(STANDALONE.update(b"") if name is None else BACKED_UP_REGION.update(name))
-    if notes:
-        await store_notes(context, REJOIN_STREAM, *notes)
+    notes.append(STANDALONE.update(b"") if name is None else BACKED_UP_REGION.update(name))
+    await store_notes(context, REJOIN_STREAM, *notes)
     return name is not None
 
 

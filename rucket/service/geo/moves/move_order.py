@@ -167,10 +167,10 @@ class MoveOrder:
                 refs = tuple(ObjectRef(each.key, each.version) for each in page)
                 request = KeyRequest(Batch(self._region, (), ()), name, refs)
                 reply = await self._tasks.run_blocking(self._peer.read_keys, request)
-                held.update(page[0 if reply is None else reply.object_count :])
+                held.update(page[reply.object_count :])
                 held.update(
                     Place(name, each.key, name_of(each.metadata))
-                    for each in (() if reply is None else reply.batch.changes)
+                    for each in reply.batch.changes
                     if isinstance(each, SentVersion)
                 )
         return held

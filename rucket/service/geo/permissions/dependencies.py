@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.messages.region_messages import BatchResponse
 from rucket.model.records import StreamPosition
 from rucket.model.setting_requests import Dependency
@@ -12,7 +11,6 @@ from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.context import GatewayContext
 from rucket.service.geo.permissions.unsent_writes import list_unsent_writes, unnoticed_overwrites
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import MergeEntities
 from rucket.state.job_controls import PAUSED
 from rucket.state.regions.entities import find_entity
@@ -66,8 +64,6 @@ async def store_requests(context: ServiceContext, batch: Batch) -> None:
     if not batch.requests:
         return
     with context.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < GUARANTEES_VERSION:
-            return
         new = [
             each
             for each in batch.requests

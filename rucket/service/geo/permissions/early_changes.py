@@ -1,9 +1,8 @@
 """Selects the parts of a batch that may overtake object data.
 
-A receiver of cluster version 7 merges identities and bucket settings whole, because it keeps their
+A receiver merges identities and bucket settings whole, because it keeps their
 grants pending (`rucket.state.grants.ordering`). It takes only the restricting part of a version's
-ACL and locks. The replication stream delivers the rest later. For a receiver of an earlier
-release, see `rucket.service.geo.compatibility.grants`.
+ACL and locks. The replication stream delivers the rest later.
 """
 
 from __future__ import annotations

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.buckets.configurations import PLACEMENT
-from rucket.model.feature_versions import GUARANTEES_VERSION, RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChanges
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
@@ -26,7 +25,6 @@ from rucket.service.geo.progress.stream_notes import (
     outdated_note,
 )
 from rucket.service.geo.progress.superseded import SupersededChanges
-from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.dependencies import awaited_position, regions_behind
 from rucket.state.grants.pending_grants import (
     PROGRESS,
@@ -123,7 +121,7 @@ def order_of_global_write(
     That region has confirmed every write since the bucket became ``Global``.
     """
     report = delivery_report(snapshot, STREAM_PREFIX + peer)
-    if report is None or state.removed or cluster_version(snapshot) < RESTRICTIONS_VERSION:
+    if report is None or state.removed:
         return None
     prerequisites = {hlc: state.changed.get(PLACEMENT, hlc)}
     progress = msgspec.structs.replace(report.progress, prerequisites=prerequisites)
@@ -137,12 +135,9 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
     with context.index.snapshot() as snapshot:
         received = stream_position(snapshot, REMOTE_LOG_PREFIX + region)
         stored = reported_progress(snapshot).get(region)
-        if cluster_version(snapshot) < RESTRICTIONS_VERSION:
-            return False
         # Only the lane checks that its region still has the changes for which grants wait.
         may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
         is_outdated = awaits_backfill(snapshot, region)
-        stores_removals = cluster_version(snapshot) >= GUARANTEES_VERSION
         claimed = claimed_position(snapshot, region) if order.lost else None
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
@@ -163,7 +158,6 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         basis,
         prerequisites=kept | order.progress.prerequisites,
         claimed=order.progress.claimed or (stored and stored.claimed),
-        removals=basis.removals if stores_removals else None,
     )
     if progress != stored:
         await store_notes(context, PROGRESS.stream, PROGRESS[region].update(progress))
@@ -187,8 +181,6 @@ async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
     if batch.pending is None and not lane_hlc:
         return
     with context.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < RESTRICTIONS_VERSION:
-            return
         relays = relayed_grants(snapshot)
     stored = {hlc: each for (hlc, region), each in relays.items() if region == batch.region}
     pending = batch.pending or PendingChanges(0)

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress
 from rucket.service.commits import store_notes
 from rucket.service.geo.progress.stream_notes import BACKFILLED, STREAM_PREFIX
-from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.pending_grants import PROGRESS, reported_progress
 from rucket.state.regions.restore_notes import is_restored_region
 
@@ -31,8 +29,6 @@ def awaits_backfill(snapshot: Snapshot, peer: str) -> bool:
 async def expect_backfills(context: ServiceContext) -> None:
     """Makes grants wait for every peer. This must precede the join, which admits their changes."""
     with context.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < RESTRICTIONS_VERSION:
-            return
         notes = [
             PROGRESS[peer].update(NO_PROGRESS)
             for peer in context.settings.other_regions
@@ -42,11 +38,9 @@ async def expect_backfills(context: ServiceContext) -> None:
         await store_notes(context, PROGRESS.stream, *notes)
 
 
-async def record_backfill(context: ServiceContext, peer: str, peer_version: int) -> None:
+async def record_backfill(context: ServiceContext, peer: str) -> None:
     """Records that a peer's backfill has ended, so that its next report can release grants."""
     with context.index.snapshot() as snapshot:
         if not awaits_backfill(snapshot, peer):
             return
-    if peer_version < RESTRICTIONS_VERSION:  # Such a peer sends no reports.
-        await store_notes(context, PROGRESS.stream, PROGRESS[peer].deletion())
     await store_notes(context, STREAM_PREFIX + peer, BACKFILLED.update(b""))

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.hlc import physical_ms_of
+from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
 from rucket.model.messages.serving_messages import ServingView  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
@@ -25,9 +25,8 @@ from rucket.service.geo.progress.stream_notes import (
     StreamState,
 )
 from rucket.service.geo.setting_conflicts import list_setting_conflicts
-from rucket.service.region_support import are_guarantees_in_force, regions_without_guarantees
+from rucket.service.region_support import regions_behind
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.cluster_version import cluster_version
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.rows import CONFLICT
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -142,13 +141,10 @@ def _view_guarantees(snapshot: Snapshot, settings: ServiceSettings) -> Guarantee
         return None
     if not joined_region_name(snapshot):
         reason = "this region has not joined the other regions"
-    elif are_guarantees_in_force(snapshot, settings.other_regions):
-        return GuaranteesView(in_force=True)
-    elif cluster_version(snapshot) < GUARANTEES_VERSION:
-        reason = "the upgrade of this region has not been finalized"
+    elif outdated := regions_behind(snapshot, settings.other_regions, OLDEST_REGION_VERSION):
+        reason = f"these regions must be upgraded: {', '.join(outdated)}"
     else:
-        names = ", ".join(regions_without_guarantees(snapshot, settings.other_regions))
-        reason = f"these regions have not reported a finalized upgrade: {names}"
+        return GuaranteesView(in_force=True)
     return GuaranteesView(in_force=False, reason=reason)
 
 

@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import REVIVAL_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.messages.region_messages import (
     BARRIER,
@@ -484,27 +483,7 @@ class IncomingChanges:
     async def _merge(self, command: MergeVersion, *, is_uploaded: bool) -> Result:
         content = Content() if is_uploaded else command.content
         with committing(self._context, command, content) as stamped:
-            if (
-                stamped.bucket is None
-                or self._context.index.read(cluster_version) >= REVIVAL_VERSION
-            ):
-                return await self._commit_version(stamped, content)
-            return await self._revive_and_commit(stamped.bucket, stamped, content)
-
-    async def _revive_and_commit(
-        self, state: BucketState, command: MergeVersion, content: Content
-    ) -> Result:
-        """Restores a bucket with a separate command, as older cluster versions require."""
-        index = self._context.index
-        if await index.look_up(
-            lambda rows: revives_bucket(rows, state, command.key, command.metadata)
-        ):
-            await self._commit(MergeBucket(self._new_id(), state, is_needed=True))
-        bucket = index.read(lambda rows: find_bucket(rows, state.name))
-        if bucket is None or state.bucket is None or bucket.owner_id != state.bucket.owner_id:
-            await discard(self._context, content)
-            return Result.NOT_NOW
-        return await self._commit_version(in_bucket(command, bucket.bucket_id), content)
+            return await self._commit_version(stamped, content)
 
     async def _commit_version(self, command: MergeVersion, content: Content) -> Result:
         for _ in range(_ATTEMPTS_MAX):

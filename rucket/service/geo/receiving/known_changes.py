@@ -17,7 +17,6 @@ from rucket.ports.index import Transaction
 from rucket.state.changes import returned_changes
 from rucket.state.commands import MergeAccessKey, MergeRemoval, MergeUser
 from rucket.state.outcomes import Committed
-from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import applied_position
 from rucket.state.rules.user_commands import merge_user
 from rucket.state.users.user_merging import access_key_changed_hlc
@@ -35,7 +34,7 @@ def is_merged(snapshot: Snapshot, command: MergeAccessKey | MergeRemoval | Merge
         case MergeRemoval():
             return _has_tombstone(snapshot, command) and not returned_changes(snapshot, command)
         case MergeUser():
-            return supports_entities(snapshot) and _has_user(snapshot, command)
+            return _has_user(snapshot, command)
 
 
 def _has_tombstone(snapshot: Snapshot, command: MergeRemoval) -> bool:

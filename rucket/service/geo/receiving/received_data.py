@@ -6,11 +6,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import COMPRESSION_VERSION
 from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.records import Content
 from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
-from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,7 +32,6 @@ def may_compress(context: ServiceContext, metadata: ObjectMetadata) -> bool:
         metadata.encryption is None
         and not context.encryption.is_enabled
         and metadata.size_bytes <= _COMPRESSED_SIZE_BYTES_MAX
-        and context.index.read(cluster_version) >= COMPRESSION_VERSION
     )
 
 

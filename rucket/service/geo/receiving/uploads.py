@@ -13,7 +13,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.messages.region_messages import PIECE_SIZE_BYTES_MAX, UploadState
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.ports.index import Table
@@ -21,7 +20,6 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.receiving.incoming import transfers_of, upload_name
 from rucket.service.geo.receiving.received_data import may_compress, store_received
 from rucket.service.s3.ingest import commit_new_blobs
-from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateMultipartUpload, PutPart
 from rucket.state.inspection.recount import all_rows
 from rucket.state.outcomes import Committed
@@ -41,8 +39,7 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
     """Opens or resumes the transfer of a version, and reports which pieces have already arrived."""
     name = upload_name(request.metadata)
     piece_bytes = request.piece_size_bytes
-    is_supported = context.index.read(cluster_version) >= TRANSFERS_VERSION
-    if not (is_supported and 0 < piece_bytes <= PIECE_SIZE_BYTES_MAX):
+    if not 0 < piece_bytes <= PIECE_SIZE_BYTES_MAX:
         piece_bytes = 0
 
     def find_started(snapshot: Snapshot) -> UploadState | None:
@@ -63,7 +60,7 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
         b"",
         0,
         request.metadata.size_bytes,
-        request.layout if is_supported else "",
+        request.layout,
         "",
         user_metadata=_COMPRESSED if compresses else {},
         storage_class=request.metadata.storage_class,

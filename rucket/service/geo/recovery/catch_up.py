@@ -11,8 +11,7 @@ read barrier across regions:
 
 A stream may never reach the barrier, for example because this region's disks are full. Its region
 then counts as lagging, and the job relies on what that region reports about each key
-(`rucket.service.geo.recovery.old_state`). Earlier releases cannot respond, so the job waits for
-them.
+(`rucket.service.geo.recovery.old_state`).
 
 The job does not wait for a region that is declared away (`rucket.service.geo.absence`).
 The declaration itself may come from old state. It therefore counts only until a restart, only while
@@ -25,8 +24,7 @@ import math
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import HOLDS_VERSION
-from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import new_commit_id
@@ -86,7 +84,7 @@ class Confirmation:
         deadline_ms: The latest log time at which a command may rely on this evidence.
         delivered: For each region, the timestamp up to which all regions have its changes.
         lagging: The regions whose barriers have not arrived.
-        reports: The last handshake of each region.
+        asked: The regions that were asked.
         away: The regions that were not asked. The other fields say nothing about their changes.
     """
 
@@ -94,7 +92,7 @@ class Confirmation:
     deadline_ms: int = 0
     delivered: dict[str, int] = field(default_factory=dict)
     lagging: tuple[str, ...] = ()
-    reports: dict[str, RegionHandshake] = field(default_factory=dict)
+    asked: tuple[str, ...] = ()
     away: tuple[str, ...] = ()
 
 
@@ -163,8 +161,7 @@ class CatchUp:
             self._extend(clock.monotonic_s() - started_s, is_long=is_long)
             started_s = clock.monotonic_s()
 
-        report = self._last.reports[name]
-        return await self._guard.differences(report, bucket, keys, tombstones_of, extend)
+        return await self._guard.differences(name, bucket, keys, tombstones_of, extend)
 
     @property
     def confirmation(self) -> Confirmation:
@@ -195,7 +192,7 @@ class CatchUp:
             is_overdue = clock.monotonic_s() - started_s >= PATIENCE_S
             for barrier in awaited:
                 is_hopeless = is_overdue or barrier.is_incomplete or barrier.name in was_lagging
-                barrier.is_lagging = is_hopeless and barrier.is_queryable and barrier.is_placed
+                barrier.is_lagging = is_hopeless and barrier.is_placed
             awaited = [barrier for barrier in awaited if not barrier.is_lagging]
             await self._guard.require_peers()
             # Success can come too late as well, because this process may have been frozen.
@@ -238,7 +235,7 @@ class CatchUp:
                 if barriers
             },
             tuple(barrier.name for barrier in barriers if barrier.is_lagging),
-            {barrier.name: barrier.report for barrier in barriers if barrier.report is not None},
+            tuple(barrier.name for barrier in barriers),
         )
 
 
@@ -254,9 +251,8 @@ class _Barrier:
         self, context: ServiceContext, guard: OldStateGuard, region: PeerRegion, after_hlc: int
     ) -> None:
         self.name = region.name
-        self.report: RegionHandshake | None = None
         self.sent: dict[str, int] = {}
-        self.is_queryable = self.is_incomplete = self.is_lagging = False
+        self.is_incomplete = self.is_lagging = False
         self._context = context
         self._guard = guard
         self._region = region
@@ -292,9 +288,7 @@ class _Barrier:
             batch = Batch(local, (), (BARRIER,))
             response = await self._guard.call(self.name, self._region.send_changes, batch)
             if self._placed_hlc is None:
-                # Earlier releases commit the barrier, but do not report its timestamp.
-                estimate = max((handshake.wall_ms + 1) << LOGICAL_BITS, sent_hlc + 1)
-                self._target_hlc = max(self._target_hlc, response.barrier_hlc or estimate)
+                self._target_hlc = max(self._target_hlc, response.barrier_hlc)
             self._placed_hlc = response.barrier_hlc
         return False
 
@@ -307,20 +301,7 @@ class _Barrier:
         with context.index.snapshot() as snapshot:
             received = received_position(snapshot, self.name)
             is_uncompared = self.name in awaited_regions(snapshot, context.settings.other_regions)
-        self.report, self.sent = handshake, handshake.told
+        self.sent = handshake.told
         is_filling = not has_reported_progress(received, handshake, context.settings.region)
-        self.is_queryable = handshake.cluster_version >= HOLDS_VERSION
         self.is_incomplete = is_uncompared or is_filling
-        if is_uncompared and not self.is_queryable:
-            raise IncompleteStateError(
-                HoldReason.REGIONS_UNCOMPARED,
-                f"region {self.name} may have changes from a lost region that have not arrived "
-                "yet. Run `rucket geo verify`",
-            )
-        if is_filling and not self.is_queryable:
-            raise IncompleteStateError(
-                HoldReason.REGION_BEHIND,
-                f"region {self.name} has not finished backfilling this region. Run `rucket geo "
-                "status` in that region",
-            )
         return handshake

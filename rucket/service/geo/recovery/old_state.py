@@ -21,7 +21,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import HOLDS_VERSION, RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason
 from rucket.model.messages.comparison_messages import (
@@ -39,7 +38,6 @@ from rucket.service.geo.membership.former_peers import unconfigured_peers
 from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
 from rucket.service.geo.recovery.key_histories import Differences, read_histories, undecided_keys
 from rucket.service.geo.recovery.restoring import is_restoring
-from rucket.state.regions.entities import supports_entities
 from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -193,12 +191,9 @@ class OldStateGuard:
             )
 
     async def _is_compared(self, region: PeerRegion, handshake: RegionHandshake) -> bool:
-        """Returns whether the last comparison still holds, or the regions cannot be compared."""
+        """Returns whether the last comparison still holds."""
         settings = self._context.settings
         with self._context.index.snapshot() as snapshot:
-            peer_compares = handshake.cluster_version >= RECORDED_PURGES_VERSION
-            if not (peer_compares and supports_entities(snapshot)):
-                return True
             state = notes.PAIRS[region.name].read(snapshot)
             if state.inbound is None or notes.is_outdated(
                 snapshot, state, state.compared_hlc, settings.other_regions
@@ -211,7 +206,7 @@ class OldStateGuard:
         # The peer requests a comparison if a third region has lost changes that the peer still has.
         query = StatusQuery(state.inbound.sender_hlc, reads_data_status=True)
         reply = await self.call(region.name, region.compare, CompareRequest(settings.region, query))
-        status = None if reply is None else reply.body
+        status = reply.body
         return isinstance(status, PeerStatus) and status.trigger.id == state.inbound.trigger_ids[0]
 
     async def handshake(self, region: PeerRegion) -> RegionHandshake:
@@ -267,7 +262,7 @@ class OldStateGuard:
 
     async def differences(
         self,
-        handshake: RegionHandshake,
+        name: str,
         bucket: BucketInfo,
         keys: Sequence[str],
         tombstones_of: Collection[str],
@@ -276,27 +271,26 @@ class OldStateGuard:
         """Compares a bucket's settings and some keys with a peer, in both directions.
 
         Args:
-            handshake: The peer's last report.
+            name: The peer's region name.
             keys: At most `OBJECTS_PER_REQUEST_MAX` keys.
             on_page: Called after each page, with whether further pages follow.
 
         Raises:
             IncompleteStateError: The peer does not respond.
         """
-        context, name, found = self._context, handshake.region, Differences()
+        context, found = self._context, Differences()
         region = next(each for each in self.regions if each.name == name)
 
-        def read_remote(request: KeyRequest) -> Awaitable[KeyReply | None]:
+        def read_remote(request: KeyRequest) -> Awaitable[KeyReply]:
             return self.call(name, region.read_keys, request)
 
-        def read_local(request: KeyRequest) -> Awaitable[KeyReply | None]:
+        def read_local(request: KeyRequest) -> Awaitable[KeyReply]:
             return context.index.query(read_histories, context.settings.region, request)
 
-        if handshake.cluster_version >= HOLDS_VERSION:
-            async for page in self._pages(name, read_remote, bucket, keys, on_page):
-                known = context.settings, context.clock.wall_ms()
-                await context.index.query(found.add_page, bucket, page, tombstones_of, *known)
-        if keys and handshake.cluster_version >= RECORDED_PURGES_VERSION:
+        async for page in self._pages(name, read_remote, bucket, keys, on_page):
+            known = context.settings, context.clock.wall_ms()
+            await context.index.query(found.add_page, bucket, page, tombstones_of, *known)
+        if keys:
             local = context.settings.region
             async for page in self._pages(local, read_local, bucket, keys, on_page):
                 if (absent := found.absent_from_peer(page)).changes:
@@ -306,7 +300,7 @@ class OldStateGuard:
     async def _pages(
         self,
         name: str,
-        read: Callable[[KeyRequest], Awaitable[KeyReply | None]],
+        read: Callable[[KeyRequest], Awaitable[KeyReply]],
         bucket: BucketInfo,
         keys: Sequence[str],
         on_page: Callable[[bool], None],
@@ -316,8 +310,7 @@ class OldStateGuard:
         while True:
             reply = await read(KeyRequest(empty, bucket.name, refs, history_from=position))
             if (
-                reply is None
-                or reply.history_next is None
+                reply.history_next is None
                 or reply.batch.region != name
                 or (refs and not reply.object_count and reply.history_next == position)
             ):

@@ -23,7 +23,6 @@ from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
 )
-from rucket.model.feature_versions import COMPRESSION_VERSION, SET_ASIDE_VERSION
 from rucket.model.messages.region_messages import (
     Result,
     SentAccessKey,
@@ -53,14 +52,12 @@ from rucket.state.commands import (
     EndStream,
     JoinRegions,
 )
-from rucket.state.compression_totals import compression_totals
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.notes import Note, packed
 from rucket.state.regions.restore_notes import JOINED_AS
 from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.set_aside import totals_by_target
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -82,7 +79,6 @@ _LARGE_CONCURRENCY: Final = 12
 _PIECE_CONCURRENCY: Final = 12
 _AHEAD_MS_MAX: Final = 60_000
 _PAUSE_S: Final = 0.05
-_VERSION_WAIT_S: Final = 10.0
 _MS_PER_S: Final = 1000
 
 
@@ -176,7 +172,7 @@ class Restore:
             OperatingError: A read or write failed. Run the restore again.
         """
         run = self._context.tasks.run_blocking
-        await self._await_cluster_version()
+        await self._check_cluster_version()
         full_sync: FullSync | None = await self._begin()
         await close_region(self._context, Reason.RESTORING)
         await record_origin(self._context, self._source.index)
@@ -204,26 +200,16 @@ class Restore:
     def _new_id(self) -> bytes:
         return new_commit_id(self._context)
 
-    async def _await_cluster_version(self) -> None:
-        """Waits until the cluster can store the backup's entities and data.
-
-        A new cluster takes a moment to reach the required cluster version.
-        """
+    async def _check_cluster_version(self) -> None:
+        """Checks that the cluster can store the backup's entities."""
         context = self._context
         needed = await context.tasks.run_blocking(self._source.index.read, required_cluster_version)
-        if await context.tasks.run_blocking(self._source.index.read, totals_by_target):
-            needed = max(needed, SET_ASIDE_VERSION)
-        if any(await context.tasks.run_blocking(self._source.index.read, compression_totals)):
-            needed = max(needed, COMPRESSION_VERSION)
-        deadline_s = context.clock.monotonic_s() + _VERSION_WAIT_S
-        while (version := context.index.read(cluster_version)) < needed:
-            if context.clock.monotonic_s() >= deadline_s:
-                raise ConfigurationError(
-                    f"the backup needs cluster version {needed}, but this cluster has version "
-                    f"{version}. Upgrade all nodes to this Rucket release, run `rucket cluster "
-                    "finish-upgrade`, and restore again"
-                )
-            await context.tasks.sleep(_PAUSE_S)
+        if (version := context.index.read(cluster_version)) < needed:
+            raise ConfigurationError(
+                f"the backup needs cluster version {needed}, but this cluster has version "
+                f"{version}. Upgrade all nodes to this Rucket release, run `rucket cluster "
+                "finish-upgrade`, and restore again"
+            )
 
     async def _begin(self) -> FullSync:
         if self._context.cluster is not None:

@@ -10,7 +10,7 @@ import msgspec
 from rucket.model.messages.comparison_messages import KeyRange  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.messages.refetch_messages import CheckRequest, DataStatus
 from rucket.model.records import Hlc, Record, VersionName
-from rucket.service.suspect_blobs import STREAM, commit_notes, supports_refetch
+from rucket.service.suspect_blobs import STREAM, commit_notes
 from rucket.state.notes import RAW, Note
 from rucket.state.rows import Codec, version_row_key
 
@@ -124,7 +124,7 @@ async def record_peer_status(
 ) -> None:
     """Stores a peer's status if it has changed."""
     with context.index.snapshot() as snapshot:
-        if not supports_refetch(snapshot) or PEERS[region].read(snapshot) == status:
+        if PEERS[region].read(snapshot) == status:
             return
     note = PEERS[region].deletion() if status is None else PEERS[region].update(status)
     await commit_notes(context, note)

@@ -8,7 +8,6 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareRequest
 from rucket.model.messages.refetch_messages import DataReply
-from rucket.service.geo.refetch import notes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -75,12 +74,9 @@ class DataSources:
             self._unreachable[name] = context.clock.monotonic_s() + _UNREACHABLE_S, str(error)
             return DataReply(failure=str(error))
         except RegionRejectedError as error:
-            # An older release rejects the request as malformed, and reports no status.
-            if context.index.read(notes.PEERS[name].read) is not None:
-                return DataReply(failure=str(error))
-            response = None
-        if response is None or not isinstance(reply := response.body, DataReply):
-            return DataReply(failure="its release cannot send lost data. Upgrade that region")
+            return DataReply(failure=str(error))
+        if not isinstance(reply := response.body, DataReply):
+            return DataReply(failure="its response contained no data")
         is_intact = len(reply.data) == request.size_bytes and crc32c(reply.data) == reply.crc
         if reply.failure or is_intact:
             return reply

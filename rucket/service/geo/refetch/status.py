@@ -10,7 +10,7 @@ from rucket.model.messages.refetch_messages import CheckRequest, CheckStatus, Da
 from rucket.ports.jobs import JobName
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.notes import OPERATOR, Check
-from rucket.service.suspect_blobs import commit_notes, supports_refetch, suspect_blobs
+from rucket.service.suspect_blobs import commit_notes, suspect_blobs
 from rucket.state.job_controls import read_job_controls
 
 if TYPE_CHECKING:
@@ -60,10 +60,8 @@ async def request_checks(context: ServiceContext, hlc: int, bytes_per_s_max: int
 
 def data_status(
     snapshot: Snapshot, settings: ServiceSettings, recipient: str = OPERATOR
-) -> DataStatus | None:
-    """Returns this region's status for a peer or an operator, or None if losses are not tracked."""
-    if not supports_refetch(snapshot):
-        return None
+) -> DataStatus:
+    """Returns this region's status for a peer or an operator."""
     lost = [*notes.LOST.scan(snapshot, COUNTED_MAX).values()]
     suspects = suspect_blobs(snapshot, COUNTED_MAX)
     mark = notes.requests_mark(snapshot, settings)
@@ -106,10 +104,7 @@ def view_data(
     is_local = region == settings.region
     status = data_status(snapshot, settings) if is_local else notes.PEERS[region].read(snapshot)
     if status is None:
-        reason = (
-            f"region {region} cannot check its stored data, because its release or cluster version "
-            "is too old. Upgrade that region and finalize the upgrade"
-        )
+        reason = f"region {region} has not reported the state of its stored data yet"
         return RegionData(region, is_unknown=reads_data, reason=reason if reads_data else "")
     view, is_checking = RegionData(region, status.lost_count), False
     checks = [(Check.PRESENCE, status.presence), (Check.DIGESTS, status.digests)]

@@ -45,7 +45,7 @@ from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
 from rucket.service.geo.sending.reachability import ask_reachable
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.state.changes import RemovalChange
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.regions.causality import deletion_hlc
@@ -116,8 +116,8 @@ class BucketDeleter:
         context = self._context
         with context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, command.name)
-            is_in_force = are_guarantees_in_force(snapshot, context.settings.other_regions)
-        if not is_in_force or bucket is None or bucket.bucket_id != command.bucket_id:
+            has_peers = has_joined_peers(snapshot, context.settings.other_regions)
+        if not has_peers or bucket is None or bucket.bucket_id != command.bucket_id:
             return await context.commits.commit(command)
         outcome = await self._check_empty(bucket) or await context.commits.commit(command)
         if not isinstance(outcome, Committed):
@@ -194,15 +194,15 @@ class BucketDeleter:
         changes = await self._context.index.query(_removals, bucket.name, refs)
         request = self._request(bucket, await self._encode(changes), refs)
 
-        async def exchange(peer: Peer) -> KeyReply | None:
+        async def exchange(peer: Peer) -> KeyReply:
             reply = await peer.ask(peer.region.read_keys, request)
-            if reply is not None and Result.NEEDS_REPLACEMENT in reply.results:
+            if Result.NEEDS_REPLACEMENT in reply.results:
                 await self._send_moved_objects(peer, changes)
             return reply
 
         replies = await ask_reachable(self._context, self._peers, exchange)
         listings, postponed_keys = [], set()
-        for batch in (reply.batch for reply in replies.values() if reply is not None):
+        for batch in (reply.batch for reply in replies.values()):
             if received := tuple(each for each in batch.changes if isinstance(each, SentRemoval)):
                 response = await self._incoming.apply(Batch(batch.region, (), received))
                 results = zip(received, response.results, strict=True)
@@ -230,7 +230,7 @@ class BucketDeleter:
             state = None if start else await context.index.query(bucket_state, bucket.name)
             request = self._request(bucket, await self._encode(changes), (), state)
             reply = await peer.ask(peer.region.read_keys, request)
-            for theirs in reply.batch.buckets if reply else ():
+            for theirs in reply.batch.buckets:
                 if theirs.removed.get(bucket.owner_id, 0) < deleted_hlc:
                     continue
                 found = theirs.bucket
@@ -242,14 +242,14 @@ class BucketDeleter:
                     return _Delivery.DELETED
                 await self._merge_state(peer.name, theirs)
                 return _Delivery.RESTORED
-            if reply is not None and Result.AHEAD in reply.results:
+            if Result.AHEAD in reply.results:
                 # The peer's clock is behind, so the same tombstones must be sent again.
                 await context.tasks.sleep(RETRY_PAUSE_S)
                 continue
             changes = []
             if start is None:
                 # The remaining versions may have arrived together with their tombstones.
-                listed = reply.batch.changes if reply else ()
+                listed = reply.batch.changes
                 refs = [_ref_of(each) for each in listed if isinstance(each, SentVersion)]
                 await context.tasks.sleep(RETRY_PAUSE_S)
                 if removals := await context.index.query(_removals, bucket.name, refs):

@@ -90,7 +90,7 @@ async def _announce(context: ServiceContext, name: str) -> tuple[str, ...]:
 
         async def announce(peer: Peer) -> bool:
             reply = await keys.pull_if_responsive(peer, name, [])
-            if reply is not None and reply.home_region:
+            if reply.home_region:
                 unaware.discard(peer.name)
             return True
 

@@ -101,9 +101,7 @@ async def _erase_in(
         try:
             page = await _request_page(context, region, request)
         except OperatingError as error:
-            page, reason = None, str(error)
-        if page is None:
-            after, reason = b"", reason or "its release cannot erase conflicts. Upgrade that region"
+            after, reason = b"", str(error)
             break
         pages.append(page)
         if not (after := page.next_after):
@@ -121,7 +119,7 @@ async def _erase_in(
 
 async def _request_page(
     context: ServiceContext, region: str, request: ErasureRequest
-) -> ErasureReply | None:
+) -> ErasureReply:
     if region == context.settings.region:
         return await erase_page(context, request)
     coordinator = coordinator_of(context)

@@ -161,7 +161,7 @@ class RegionCoordinator(Commits):
         """Returns whether a deletion has its full effect only if its object has arrived."""
         if command.version is None and command.versioning:
             return False
-        if not (is_unconditional_removal(command) and self.fetches.are_guarantees_in_force()):
+        if not (is_unconditional_removal(command) and self.fetches.has_joined_peers()):
             return True
         if command.version is None:
             return False
@@ -185,12 +185,9 @@ class RegionCoordinator(Commits):
     async def _delegate(self, home: Peer, bucket: BucketInfo, command: KeyCommand) -> Record:
         """Commit a command in the home region, and return once its effect is visible here."""
         try:
-            reply = await self.keys.pull(home, bucket.name, [])
+            await self.keys.pull(home, bucket.name, [])
         except OperatingError:
             return _unreachable(home)
-        if reply is None:
-            # The home region runs an earlier release, in which each region decides alone.
-            return await self._context.commits.commit(command)
         try:
             write = await self._prepare(home, bucket, command)
         except FileNotFoundError:
@@ -203,8 +200,6 @@ class RegionCoordinator(Commits):
             decision = await home.call(
                 home.decisions, _DECISION_TIMEOUT_S, home.region.commit_write, write
             )
-            if decision is None:
-                return _unreachable(home)
             outcome = decode_outcome(decision.outcome)
             if isinstance(outcome, Committed):
                 await self._adopt(home, bucket, command, outcome)

@@ -68,7 +68,7 @@ async def confirm_tags_at_home(
         request = KeyRequest(encoded.batch, command.bucket_name, refs)
         reply = await home.ask(home.region.read_keys, request)
         # A region that lacks the version cannot expire it.
-        if reply is None or set(reply.results) != {Result.TAKEN} or not reply.object_count:
+        if set(reply.results) != {Result.TAKEN} or not reply.object_count:
             return False
         versions = (each for each in reply.batch.changes if isinstance(each, SentVersion))
         return all(each.metadata.is_delete_marker for each in versions)

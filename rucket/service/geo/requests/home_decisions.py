@@ -42,7 +42,7 @@ from rucket.service.geo.requests.placement import is_home_region, placement_of
 from rucket.service.geo.sending.delivery import MERGED
 from rucket.service.geo.sending.peers import majority_of, reach_quorum
 from rucket.service.notifications.origins import caused_by
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.service.s3.ingest import committing, discard
 from rucket.state.changes import changes_of
 from rucket.state.commands import (
@@ -240,7 +240,7 @@ class HomeRegionWrites:
             with context.index.snapshot() as snapshot:
                 bucket = find_bucket(snapshot, name)
                 changed_hlc = placement_hlc(snapshot, name)
-                has_leases = are_guarantees_in_force(snapshot, self._keys.peers)
+                has_leases = has_joined_peers(snapshot, self._keys.peers)
             if bucket is not None and not is_home_region(context.settings, bucket):
                 return NOT_HOME
             if not is_read:
@@ -274,7 +274,7 @@ class HomeRegionWrites:
 
         async def pull(peer: Peer) -> bool:
             reply = await self._keys.pull(peer, bucket_name, refs)
-            return reply is None or reply.home_region == self._context.settings.region
+            return reply.home_region == self._context.settings.region
 
         return await reach_quorum(self._context.tasks, self._peers, needed, pull, timeout_s)
 
@@ -290,8 +290,6 @@ class HomeRegionWrites:
 
         async def confirm(peer: Peer) -> bool:
             reply = await self._keys.confirm(peer, command.bucket_name, changes)
-            if reply is None:
-                return True
             return reply.home_region == context.settings.region and MERGED.issuperset(reply.results)
 
         needed = majority_of(self._peers)

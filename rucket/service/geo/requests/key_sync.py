@@ -88,7 +88,7 @@ class StillReplicatingError(RegionUnreachableError):
 class _PullTerms(NamedTuple):
     """How a pull calls its peer, and what it waits for."""
 
-    read: Callable[[KeyRequest], Awaitable[KeyReply | None]]
+    read: Callable[[KeyRequest], Awaitable[KeyReply]]
     timeout_s: float
     waits_for_large: bool = False
     skips_superseded: bool = False
@@ -164,7 +164,7 @@ class KeySync:
         *,
         timeout_s: float = PULL_TIMEOUT_S,
         waits_for_large: bool = False,
-    ) -> KeyReply | None:
+    ) -> KeyReply:
         """Fetch the state of a bucket and some of its objects from a peer, and merge it locally.
 
         The peer merges this region's bucket configuration before it reads the objects.
@@ -173,26 +173,25 @@ class KeySync:
             waits_for_large: whether the timeout grows with the size of the missing versions.
 
         Returns:
-            The last reply, or None if the peer runs a release that does not support pulls.
+            The last reply.
 
         Raises:
             StillReplicatingError: the peer responded, but its changes did not arrive in time.
             OperatingError: the peer is unreachable, or this region cannot store the changes.
         """
         self._check_joined()
-        reply = None
-        for start in range(0, max(len(refs), 1), _KEYS_PER_ROUND):
-            subset = refs[start : start + _KEYS_PER_ROUND]
-            read = partial(peer.call, peer.messages, timeout_s, peer.region.read_keys)
-            terms = _PullTerms(read, timeout_s, waits_for_large=waits_for_large)
-            reply = await self._pull(peer, bucket_name, subset, terms)
-            if reply is None:
-                break
+        read = partial(peer.call, peer.messages, timeout_s, peer.region.read_keys)
+        terms = _PullTerms(read, timeout_s, waits_for_large=waits_for_large)
+        reply = await self._pull(peer, bucket_name, refs[:_KEYS_PER_ROUND], terms)
+        for start in range(_KEYS_PER_ROUND, len(refs), _KEYS_PER_ROUND):
+            reply = await self._pull(
+                peer, bucket_name, refs[start : start + _KEYS_PER_ROUND], terms
+            )
         return reply
 
     async def pull_if_responsive(
         self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]
-    ) -> KeyReply | None:
+    ) -> KeyReply:
         """Like `pull`, for a few objects and a request that can do without an unresponsive peer.
 
         The pull does not wait for the data of a version if a newer version is already here.
@@ -206,7 +205,7 @@ class KeySync:
             raise StillReplicatingError(f"too many requests are waiting for region {peer.name}")
         has_responded = False
 
-        async def read(request: KeyRequest) -> KeyReply | None:
+        async def read(request: KeyRequest) -> KeyReply:
             nonlocal has_responded
             if request.with_data and not peer.may_ask_for_data:
                 # The stream or a later round delivers the data.
@@ -226,7 +225,7 @@ class KeySync:
 
     async def _pull(
         self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef], terms: _PullTerms
-    ) -> KeyReply | None:
+    ) -> KeyReply:
         clock = self._context.clock
         started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
         settled: set[ObjectRef] = set()
@@ -239,8 +238,6 @@ class KeySync:
             encoded = await self._encode(removals)
             request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
             reply = await terms.read(request)
-            if reply is None:
-                return None
             await self._send_replacements(peer, removals, reply.results)
             merged = await self._merge(reply.batch)
             unmerged = [change for change, result in merged if result is not Result.TAKEN]
@@ -286,14 +283,8 @@ class KeySync:
         links = links_of(changes)
         await require_replacements(region, index, self._outgoing, peer, links, is_scan=True)
 
-    async def confirm(
-        self, peer: Peer, bucket_name: str, changes: Sequence[Change]
-    ) -> KeyReply | None:
-        """Ask whether `peer` has these changes, and which region is the bucket's home.
-
-        Returns:
-            None if the peer runs a release that does not support the request.
-        """
+    async def confirm(self, peer: Peer, bucket_name: str, changes: Sequence[Change]) -> KeyReply:
+        """Ask whether `peer` has these changes, and which region is the bucket's home."""
         region, index = self._context.settings.region, self._context.index
         await require_replacements(region, index, self._outgoing, peer, changes)
         encoded = await self._encode(changes)

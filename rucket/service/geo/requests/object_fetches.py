@@ -15,7 +15,7 @@ from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S, StillReplicatin
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import majority_of, reach_quorum
 from rucket.service.geo.sending.reachability import ask_reachable, reachable_peers, responsive_peers
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.version_aliases import resolve_version_id
 
@@ -35,10 +35,10 @@ class ObjectFetches:
         self._context = context
         self._keys = keys
 
-    def are_guarantees_in_force(self) -> bool:
-        """Returns whether all regions follow the current rules."""
+    def has_joined_peers(self) -> bool:
+        """Returns whether this region has joined its peers."""
         with self._context.index.snapshot() as snapshot:
-            return are_guarantees_in_force(snapshot, self._keys.peers)
+            return has_joined_peers(snapshot, self._keys.peers)
 
     async def fetch_if_missing(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
         """Fetches an object that is missing here, if a client could have seen it elsewhere."""
@@ -52,7 +52,7 @@ class ObjectFetches:
         Args:
             decider: The region to which the request will be forwarded. It is not asked.
         """
-        if ref.version not in (None, NULL_VERSION) or not self.are_guarantees_in_force():
+        if ref.version not in (None, NULL_VERSION) or not self.has_joined_peers():
             return bool(decider) or await self.fetch_if_missing(bucket, ref)
         peers = reachable_peers(self._context, self._keys.peers.values())
         # Forwarded reads continue while replication is paused, so a client may have seen more.

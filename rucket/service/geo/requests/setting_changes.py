@@ -23,7 +23,7 @@ from rucket.model.entities import Entity
 from rucket.model.messages.region_messages import Result
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
 from rucket.service.geo.sending.reachability import ask_reachable
-from rucket.service.region_support import are_guarantees_in_force
+from rucket.service.region_support import has_joined_peers
 from rucket.state import commands
 from rucket.state.access.access_effects import ORDERED_DOCUMENTS, may_grant
 from rucket.state.changes import BucketChange, EntityChange, changes_of
@@ -116,11 +116,11 @@ class SettingChanges:
         """Commits a command for which `changes_setting` holds."""
         context = self._context
         with context.index.snapshot() as snapshot:
-            is_in_force = are_guarantees_in_force(snapshot, context.settings.other_regions)
+            has_peers = has_joined_peers(snapshot, context.settings.other_regions)
             is_recorded = not isinstance(command, commands.PutAccessKey) or adds_first_key(
                 snapshot, command
             )
-        if not is_in_force:
+        if not has_peers:
             return await context.commits.commit(command)
         shared = _REQUEST.get()
         request = shared if shared is not None and shared.is_open else _Request()

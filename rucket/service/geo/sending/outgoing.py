@@ -453,8 +453,6 @@ class _BatchBuilder:
                     self._add(SentBucket(self._bucket_index(state)), source)
             case UserChange():
                 if (user := sent_user(snapshot, change)) is not None:
-                    if (deletion := deletion_of_previous_users(user)) is not None:
-                        self._add(deletion, source)
                     self._add(user, source)
                     self.size_bytes += len(msgspec.msgpack.encode(user))
             case EntityChange():
@@ -536,19 +534,3 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
         facts += [each for each in DELETION.entities_of(snapshot, user_id) if each not in facts]
     changed_hlc = max([user_changed_hlc(snapshot, name), *(fact.newest_hlc for fact in facts)])
     return SentUser(name, user, changed_hlc, removed, tuple(facts))
-
-
-def deletion_of_previous_users(sent: SentUser) -> SentUser | None:
-    """Returns a message that deletes earlier users of the same name, or None if there were none.
-
-    This message must be sent first. A region below cluster version 4 deletes a user only when it
-    receives a message that has no user record. Without this message it would keep the deleted user,
-    and rename the new user.
-    """
-    if sent.user is None:
-        return None
-    removed = {each: hlc for each, hlc in sent.removed.items() if each != sent.user.canonical_id}
-    if not removed:
-        return None
-    facts = tuple(fact for fact in sent.facts if fact.key.owner in removed)
-    return SentUser(sent.name, None, sent.changed_hlc, removed, facts)

@@ -42,7 +42,7 @@ class _World:
             start=lambda: self.steps.append(f"start {name}"),
         )
 
-    def reasons_not_to_stop(self, names: Sequence[str]) -> tuple[str, ...]:
+    def run_check(self, _check, names: Sequence[str]) -> tuple[str, ...]:
         self.steps.append(f"check {names[0]}")
         return self.reasons(names[0])
 

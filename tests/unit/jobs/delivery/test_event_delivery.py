@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -30,6 +31,7 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.rules.stream_rules import stream_position
+from rucket.upgrade.event_cursor import convert_event_cursor
 from tests.unit.fakes import FakeClock, FakeIndex, FakeRandom
 from tests.unit.state.applied_log import AppliedLog, metadata
 
@@ -49,7 +51,6 @@ class _World:
         failures: so many of the next deliveries fail.
         first: the oldest record that the log still holds.
         file: the position that an earlier release has kept.
-        may_go_back: whether that release may be used again.
         refuses: whether nothing can be committed now.
         shown: what the index of a node shows until it commits something.
     """
@@ -66,7 +67,6 @@ class _World:
         self.first = 1
         self.file: int | None = None
         self.is_file_damaged = False
-        self.may_go_back = False
         self.refuses = False
         self.lost_count = 0
         self.last_loss_s = 0.0
@@ -85,16 +85,15 @@ class _World:
             raise LogPositionLostError(after, self.first)
         return self.log.entries[after : min(last, after + 4)]
 
-    # CursorFile
+    # LogCursors
+    def names(self):
+        return [STREAM] if self.file is not None or self.is_file_damaged else []
+
     def load(self, name: str) -> int | None:
         assert name == STREAM
         if self.is_file_damaged:
             raise CorruptionError("the cursor", "damaged")
         return self.file
-
-    def save(self, name: str, position: int) -> None:
-        assert name == STREAM
-        self.file = position
 
     def remove(self, name: str) -> None:
         assert name == STREAM
@@ -167,7 +166,8 @@ class _World:
         """The delivery of a node that starts."""
         ports = FollowerPorts(self, self, self, tasks, self.clock, self.random)
         follower = event_follower(ports)
-        await follower.migrate_cursor(self, keeps_file=self.may_go_back)
+        context = SimpleNamespace(tasks=tasks, index=self.shown, commits=self, random=self.random)
+        await convert_event_cursor(context, self, has_sink=True)
         return EventDelivery(follower, self, self, tasks, events_per_delivery_max)
 
     def keys(self) -> list[str]:
@@ -393,35 +393,6 @@ def test_a_position_of_an_earlier_release_is_taken_along(world: _World) -> None:
 
     assert world.keys() == ["b", "c"]
     assert world.file is None
-
-
-def test_a_release_that_may_be_used_again_finds_how_far_events_were_delivered(
-    world: _World,
-) -> None:
-    """And the next one goes on where that one was: nothing is left out, and nothing comes again."""
-
-    async def deliver(delivery: EventDelivery) -> None:
-        await catch_up(delivery)
-        world.clock.now_ms += 1000
-        await catch_up(delivery)
-
-    world.may_go_back = True
-    world.put("a", "b", "c")
-    last = len(world.log.entries)
-    world.file = last - 2
-
-    world.with_delivery(deliver)
-
-    assert world.keys() == ["b", "c"]
-    assert (world.file or 0) >= last
-
-    world.put("delivered by the release before")
-    world.file = len(world.log.entries)
-    world.put("d")
-
-    world.with_delivery(deliver)
-
-    assert world.keys() == ["b", "c", "d"]
 
 
 async def test_the_first_node_of_a_cluster_brings_its_position_though_another_one_leads(

@@ -16,7 +16,6 @@ from rucket.model.errors import (
     RegionUnreachableError,
     StorageFullError,
 )
-from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.messages.comparison_messages import CompareReply, Gap, PassReport, Verdicts
 from rucket.model.messages.key_messages import KeyReply, KeyRequest
@@ -459,11 +458,11 @@ def visible(bucket, *keys, name="bucket"):
 
 async def stalled_regions(sites, versioning, **actions):
     """Returns regions that both have ``key`` and ``log``, before the stream to the home stalls."""
-    home, other, link = await two_regions(sites, versioning, HOLDS_VERSION, **actions)
+    home, other, link = await two_regions(sites, versioning, **actions)
     await put_keys(home, "key", "log")
     await settle(home.site, other.site)
     await link.flush()
-    link.cluster_version, link.is_stalled = HOLDS_VERSION, True
+    link.is_stalled = True
     return home, other, link
 
 

@@ -11,7 +11,6 @@ import pytest
 from rucket.jobs.reclaiming import garbage
 from rucket.jobs.reclaiming.garbage import GarbageCollector, remove_orphans
 from rucket.model.errors import DeviceError
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.names import BlobId
 from rucket.model.watermark import Watermark
@@ -19,7 +18,6 @@ from rucket.ports.index import IndexReader, Row, Snapshot, Table
 from rucket.service.gc_watermark import publish_watermark
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import Deletion, delete_object, open_object
-from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
 from tests.unit.service.actions import finder, put
 from tests.unit.service.payloads import MIB, content
@@ -193,7 +191,6 @@ class _CountedSnapshot:
 @pytest.mark.parametrize(("candidates_max", "searches"), [(100_000, 1), (4000, 2)])
 def test_orphans_are_searched_for_once(world: World, candidates_max: int, searches: int) -> None:
     """Not once for each few of them; only what doesn't fit into memory takes another search."""
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     world.run(put(world, "key", content(5000)))
     (kept,) = world.blobs.finished
     for number in range(6000):
@@ -307,7 +304,6 @@ def test_a_step_releases_as_many_deferred_blobs_as_it_can_remove(world):
 def test_a_larger_store_is_searched_for_orphans_less_often(world, monkeypatch, count, hours):
     monkeypatch.setattr(garbage, "_BLOBS_PER_ORPHAN_INTERVAL", 10)
     monkeypatch.setattr(garbage, "ORPHAN_AGE_MS_MIN", 1 << 60)
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     for number in range(count):
         world.blobs.finished[BlobId(number.to_bytes(16, "big"))] = b"data"
 

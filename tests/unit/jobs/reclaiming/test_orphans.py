@@ -12,7 +12,6 @@ import pytest
 
 from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.errors import DeviceUnavailableError
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, Part
 from rucket.ports.index import Table
@@ -25,7 +24,6 @@ from rucket.state.commands import (
     MoveExtent,
     PutObject,
     PutPart,
-    RaiseClusterVersion,
 )
 from rucket.state.inspection.recount import all_rows
 from rucket.state.outcomes import Committed
@@ -42,7 +40,6 @@ if TYPE_CHECKING:
 @pytest.fixture
 def world() -> World:
     world = World()
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     return world
 
 

@@ -6,10 +6,8 @@ import pytest
 
 from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.index import Table
-from rucket.state.commands import RaiseClusterVersion
 from tests.simulator.index import SimulatedSnapshot
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import content
@@ -21,7 +19,6 @@ ORPHAN = bytes(16)
 @pytest.fixture
 def world():
     world = World()
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     world.run(put(world, "key", content(5000)))
     return world
 

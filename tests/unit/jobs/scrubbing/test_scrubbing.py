@@ -12,12 +12,10 @@ import pytest
 from rucket.jobs.reclaiming.garbage import ORPHAN_AGE_MS_MIN, remove_orphans
 from rucket.jobs.scrubbing.scrubber import progress_of
 from rucket.model.errors import CorruptionError, CorruptRowError, DeviceError
-from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import IndexReader, ReadSnapshot, Row, Table
-from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import object_row_key, put_statistics
 from tests.unit.collecting import collect_garbage
 from tests.unit.jobs.scrubbing.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
@@ -344,7 +342,6 @@ def test_progress_goes_from_0_to_1() -> None:
 def test_a_blob_whose_count_was_lost_is_no_orphan(caplog: pytest.LogCaptureFixture) -> None:
     """The index can be built again, the blob could not."""
     scrub = ScrubWorld()
-    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     named = scrub.put("key", b"x")
     orphan = BlobId(bytes(16))
     scrub.world.blobs.finished[orphan] = b"nobody's"
@@ -362,7 +359,6 @@ def test_a_blob_whose_count_was_lost_is_no_orphan(caplog: pytest.LogCaptureFixtu
 def test_nothing_is_an_orphan_while_rows_cannot_be_read() -> None:
     """One of them may name it."""
     scrub = ScrubWorld()
-    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     scrub.put("key", b"x")
     orphan = BlobId(bytes(16))
     scrub.world.blobs.finished[orphan] = b"nobody's"

@@ -63,9 +63,9 @@ def test_a_lasting_refusal_reports_the_reason(
 
 def test_only_is_safe_allows_a_stop() -> None:
     """The status is 200 either way, and a refusal without reasons is still a refusal."""
-    assert _client(_ok(is_safe=True, reasons=[])).reasons_not_to_stop(["a"]) == ()
-    assert _client(_ok(is_safe=False, reasons=["Why."])).reasons_not_to_stop(["a"]) == ("Why.",)
-    assert _client(_ok(is_safe=False, reasons=[])).reasons_not_to_stop(["a"])
+    assert _client(_ok(is_safe=True, reasons=[])).run_check("ok-to-stop", ["a"]) == ()
+    assert _client(_ok(is_safe=False, reasons=["Why."])).run_check("ok-to-stop", ["a"]) == ("Why.",)
+    assert _client(_ok(is_safe=False, reasons=[])).run_check("ok-to-stop", ["a"])
 
 
 def test_a_location_lists_the_holders_of_each_blob() -> None:

@@ -2,7 +2,7 @@
 
 from rucket.model.buckets.quotas import BucketQuota
 from rucket.model.buckets.rate_limits import RateLimits
-from rucket.model.feature_versions import DECLARED_ACCESS_VERSION, GUARANTEES_VERSION
+from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.service.identity import iam as iam_users
 from rucket.service.identity import service_keys, user_administration
 from rucket.service.identity.key_wrapping import wrap_key
@@ -20,6 +20,7 @@ from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredA
 from rucket.state.iam.kinds import GROUP_DISABLED
 from rucket.state.iam.legacy_grants import FORMER_HOLDER
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import find_user
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
 

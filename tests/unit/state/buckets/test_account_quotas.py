@@ -10,7 +10,6 @@ from rucket.model.buckets.configurations import (
     encode_configuration,
 )
 from rucket.model.buckets.quotas import BucketQuota
-from rucket.model.feature_versions import TENANT_LIMITS_VERSION
 from rucket.ports.index import Table
 from rucket.recovery.report import VerifyReport
 from rucket.recovery.verify_index import IndexCheck
@@ -27,6 +26,7 @@ from rucket.state.commands import (
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA
 from rucket.state.quotas import account_usage
 from rucket.state.regions.entities import find_entity
+from rucket.state.replay_versions import TENANT_LIMITS_VERSION
 from rucket.state.rows import find_account_usage, put_account_usage
 from tests.unit.state.applied_log import OWNER_ID, dump, keys_of, replay
 from tests.unit.state.buckets.quota_model import Bucket, Model, is_refused, replicate

@@ -8,14 +8,11 @@ import random
 import pytest
 import zstandard
 
-from rucket.model.feature_versions import COMPRESSION_VERSION
 from rucket.model.objects.encryption import streams_of
-from rucket.ports.index import Table
 from rucket.service.encryption.chunks import reseal
 from rucket.service.geo.refetch import recompression
 from rucket.service.s3 import compressing
 from rucket.service.s3.ingest import ingest
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.compression_totals import compression_totals
 from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 from tests.unit.service.payloads import TestPayload
@@ -54,15 +51,6 @@ async def test_a_compressed_version_replicates_and_returns_in_both_directions(en
             assert await region.download("key") == data
             assert region.context.index.read(compression_totals) == totals
         assert (await eu.verify_data()).result == "equal"
-
-
-async def test_a_region_with_an_older_cluster_version_stores_the_original_bytes():
-    async with regions_with_bucket() as (_, eu, us):
-        us.index.put(Table.META, CLUSTER_VERSION, (COMPRESSION_VERSION - 1).to_bytes(2))
-
-        await _share(eu, LARGE)
-
-        assert b"".join(_lose_all(us)) == LARGE
 
 
 async def test_the_nonces_of_an_object_only_ever_encrypt_its_plaintext(monkeypatch):

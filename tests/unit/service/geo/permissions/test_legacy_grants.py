@@ -7,7 +7,6 @@ import pytest
 
 from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import InvalidRequest
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.observe.metrics.grant_metrics import GrantMetrics
 from rucket.policy.principal_tags import Name
 from rucket.service.commits import store_notes
@@ -26,6 +25,7 @@ from rucket.state.iam.kinds import TRUST_POLICY, RecordType, TrustPolicy
 from rucket.state.iam.legacy_grants import legacy_digest
 from rucket.state.iam.trust import trust_policy_of
 from rucket.state.regions.serving import CLOSURE, Closure, Reason
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rules.bucket_merging import bucket_state
 from tests.unit.fakes import ROOT
 from tests.unit.jobs.regions.restrictions.lanes import Region

@@ -8,16 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.model.errors import ConfigurationError, CorruptionError
-from rucket.model.feature_versions import COMPRESSION_VERSION
-from rucket.ports.index import Table
+from rucket.model.errors import CorruptionError
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.geo.recovery import restoring
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.s3 import compressing
 from rucket.service.s3.ingest import ingest
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.compression_totals import compression_totals
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
@@ -97,13 +93,3 @@ async def test_a_damaged_compressed_version_is_left_out(node):
         report = await _restore(eu, node)
 
         assert (report.version_count, report.left_out_count, node.blobs.blobs) == (0, 1, {})
-
-
-async def test_compressed_versions_need_a_cluster_that_can_store_them(node, monkeypatch):
-    monkeypatch.setattr(restoring, "_VERSION_WAIT_S", 0.0)
-    node.index.put(Table.META, CLUSTER_VERSION, (COMPRESSION_VERSION - 1).to_bytes(2))
-    async with regions_with_bucket(("eu",)) as (_, eu):
-        await _store(eu, SMALL)
-
-        with pytest.raises(ConfigurationError, match=f"cluster version {COMPRESSION_VERSION}"):
-            await _restore(eu, node)

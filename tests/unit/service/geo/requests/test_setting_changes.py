@@ -7,7 +7,6 @@ import json
 import pytest
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.model.feature_versions import GUARANTEES_VERSION
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
@@ -17,6 +16,7 @@ from rucket.service.geo.sending import peers
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.job_controls import pause_job
+from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import find_bucket
 from tests.unit.jobs.regions.restrictions.lanes import remove
 from tests.unit.service.geo.requests.clients import (

@@ -25,9 +25,6 @@ if TYPE_CHECKING:
 OLDEST_CLUSTER_VERSION: Final = 2
 """The version at the start of every log, which applies until a command raises it."""
 
-PREVIOUS_CLUSTER_VERSION: Final = 9
-"""The cluster version of the previous release. No request or job ever sees an older version."""
-
 NEWEST_CLUSTER_VERSION: Final = 10
 """The newest cluster version that this release supports.
 
@@ -35,6 +32,9 @@ Increment this in every release that changes the rules, or that stores a table, 
 that the previous release would not understand or would drop. This number is also the
 `format_version` of the data directory.
 """
+
+PREVIOUS_CLUSTER_VERSION: Final = NEWEST_CLUSTER_VERSION - 1
+"""The cluster version of the previous release. No request or job ever sees an older version."""
 
 CLUSTER_VERSION: Final = b"cluster_version"
 

@@ -128,9 +128,7 @@ async def _raise_without_waiting(
     store: Committer, index: IndexReader, random: Random, node: KnownVersions
 ) -> None:
     """Raises a new or an old store to the newest version that no known peer rules out."""
-    await (
-        node.log.read_barrier()
-    )  # A new leader may not have applied the log yet.
+    await node.log.read_barrier()  # A new leader may not have applied the log yet.
     with index.snapshot() as snapshot:
         current, nodes = cluster_version(snapshot), cluster_nodes(snapshot)
         is_new = not applied_position(snapshot)[0]

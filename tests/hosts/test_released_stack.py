@@ -1,4 +1,4 @@
-"""A host and a Pulumi state that release 0.3.0 has deployed."""
+"""A host and a Pulumi state that release 0.7.0 has deployed."""
 
 import subprocess
 
@@ -9,7 +9,7 @@ from tests.deploy.project import create_bucket
 from tests.hosts.deployment import declared
 from tests.support.paths import REPOSITORY
 
-_RELEASED = "1e9dd9d"
+_RELEASED = "8492525"
 
 
 @pytest.mark.slow
@@ -33,7 +33,7 @@ def test_the_new_provider_upgrades_a_host_and_can_roll_it_back(tmp_path):
         (client,) = deployment.clients()
         create_bucket(client, "kept")
         client.put_object(Bucket="kept", Key="a", Body=b"1")
-        assert version() == "0.3.0"
+        assert version() == "0.7.0"
 
         deployment.project.declare(deployment.topology())
         terminal.type("make up")
@@ -44,5 +44,5 @@ def test_the_new_provider_upgrades_a_host_and_can_roll_it_back(tmp_path):
 
         terminal.type("make rollback")
 
-        assert version() == "0.3.0"
+        assert version() == "0.7.0"
         assert client.get_object(Bucket="kept", Key="a")["Body"].read() == b"1"

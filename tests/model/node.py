@@ -16,6 +16,7 @@ from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.store import Store
 from rucket.store.wal.wal import Wal
+from rucket.upgrade.version_raising import raise_standalone_version
 from tests.unit.only_device import OnlyDevice
 
 if TYPE_CHECKING:
@@ -130,6 +131,7 @@ class Node:
         self.replayed = self.store.recover()
         self._running = asyncio.ensure_future(self.store.run())
         self._reader = SqliteIndexReader(str(self.index_path))
+        await raise_standalone_version(self.store, self._reader, SystemRandom())
         self.gateway = GatewayContext(
             index=self._reader,
             commits=_StoreCommits(self.store),

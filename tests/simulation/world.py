@@ -56,6 +56,7 @@ from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile
 from rucket.upgrade.completion import await_upgrade, is_upgraded
+from rucket.upgrade.event_cursor import convert_event_cursor
 from rucket.upgrade.version_raising import raise_standalone_version
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.configuration import merged, scaled_settings
@@ -526,10 +527,14 @@ class World:
             directory = ports.resources.directory
             repair = IndexRepair(directory, directory.disk, is_member=ports.cluster is not None)
             work = self.jobs = build_jobs(self.config, ports, repair)
-        jobs = [self._adapted(job, ports) for job in work.jobs]
+        jobs = [self._adapted(job) for job in work.jobs]
         self.maintenance.is_ready()
         await await_upgrade(ports.context.tasks, ports.index)
-        self._check_event_position(ports)
+        has_sink = self.config.events.sink != "none"
+        cursors = self._cursors(process)
+        await convert_event_cursor(ports.context, cursors, has_sink=has_sink)
+        if has_sink:
+            self._check_event_position(ports)
         run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
 
     def _job_ports(self, process: Process) -> JobPorts:
@@ -553,7 +558,7 @@ class World:
         for listener in self.on_job_step:
             listener(job, result)
 
-    def _adapted(self, job: Job, ports: JobPorts) -> Job:
+    def _adapted(self, job: Job) -> Job:
         """Adds the simulator's checks to a job, and shortens its pauses."""
         if job.name in _UNFAILING_JOBS:
             job = self._unfailing(job)
@@ -564,8 +569,6 @@ class World:
         return hurried(job, pauses_s[job.name]) if job.name in pauses_s else job
 
     def _check_event_position(self, ports: JobPorts) -> None:
-        if self.config.events.sink == "none":
-            return
         with ports.index.snapshot() as snapshot:
             position = stream_position(snapshot, STREAM)
         if position is not None or ports.cluster is None:  # A node's index may lag.

@@ -64,7 +64,7 @@ class _RegionServer(RegionMixin):
         resources.regions = {name: Way(region.links, region.name, name) for name in self.others}
         return resources
 
-    def _adapted(self, job, ports):  # noqa: ARG002
+    def _adapted(self, job):
         """Keeps the production pauses of a job."""
         return job
 

@@ -39,8 +39,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def world() -> World:
-    world = World()
-    return world
+    return World()
 
 
 def _write(world: World) -> Content:

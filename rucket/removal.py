@@ -122,8 +122,8 @@ def permit_uncommitted(snapshot: Snapshot, blob_ids: Iterable[BlobId]) -> Permit
     """Permits deleting the blobs that a request has written but will never commit.
 
     This is safe because only that request knows the blob IDs. The caller must be certain that the
-    request cannot commit (`rucket.service.new_blobs`). A blob that appears in the index is kept
-    regardless.
+    request cannot commit (`rucket.service.data.new_blobs`). A blob that appears in the index is
+    kept regardless.
     """
     unknown = filter_unknown(snapshot, list(blob_ids))
     return Permit(tuple(unknown), is_cluster_wide=True)
@@ -223,7 +223,7 @@ def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id
 
     This is safe because the caller owns the blob and has verified a copy, which can be opened. A
     hidden fragment needs no copy if a census has just found the same fragment in another slot, or
-    if its header is damaged (`rucket.store.blobs.hidden_fragments`).
+    if its header is damaged (`rucket.store.blobs.evacuation.hidden_fragments`).
     """
     copy = devices.open_on_other_device(blob_id, holder)
     if copy is None:

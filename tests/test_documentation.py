@@ -184,7 +184,7 @@ def test_messages_that_pages_explain_are_said() -> None:
 
 # These files log the text of an exception. Each entry names a message that the manual must explain.
 _LOGGED_EXCEPTIONS: Final = {
-    "rucket/daemon/child.py": "the data directory … has failed",
+    "rucket/daemon/children/child.py": "the data directory … has failed",
     "rucket/recovery/full_recovery.py": "for repair instructions",
     "rucket/store/blobs/packed/compactor.py": "is corrupt",
 }

@@ -21,7 +21,7 @@ def test_every_package_with_unit_tests_has_some_in_the_quick_suite():
 
 def test_only_listed_tests_without_another_tier_are_quick():
     quick, thorough = "test_nothing_is_lost_with_the_server", "test_a_cluster_grows_and_shrinks"
-    files = "tests/functional/test_cluster.py", "tests/test_quick_suite.py"
+    files = "tests/functional/clusters/test_cluster.py", "tests/test_quick_suite.py"
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "quick", *files]
 
     listed = subprocess.check_output(command, cwd=REPOSITORY, text=True)

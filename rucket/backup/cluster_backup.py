@@ -28,7 +28,7 @@ from rucket.backup.outside_keys import (
 from rucket.backup.scratch import scratch_directory
 from rucket.backup.store_identity import sealing_key_for, store_id_in
 from rucket.backup.succession import Predecessor, find_predecessor, require_successor
-from rucket.config.backup import S3_SCHEME
+from rucket.config.tables.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
@@ -79,8 +79,8 @@ from rucket.wire.sigv4.signer import SigningCredentials
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from rucket.config.backup import BackupSettings
     from rucket.config.settings import Settings
+    from rucket.config.tables.backup import BackupSettings
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.disk import Disk
     from rucket.ports.index import Index

@@ -65,7 +65,7 @@ from rucket.store.backup_manifest import (
 from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
+from rucket.store.blobs.files.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.empty_directories import list_content

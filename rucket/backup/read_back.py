@@ -17,8 +17,8 @@ from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.objects.encryption import SSE_C, decode_encryption_record
 from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
+from rucket.service.data.reading import ByteSpan, scan_content
 from rucket.service.geo.refetch.digests import VersionDigests
-from rucket.service.reading import ByteSpan, scan_content
 from rucket.state.changes import VersionChange, find_changed_versions
 from rucket.state.rows import (
     BUCKET,

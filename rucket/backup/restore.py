@@ -50,7 +50,7 @@ from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
-from rucket.store.blobs.device_records import DEVICE_REGISTRY
+from rucket.store.blobs.devices.device_records import DEVICE_REGISTRY
 from rucket.store.checkpoints.files import (
     describe_checkpoint,
     read_checkpoint,
@@ -70,7 +70,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.disk import Disk
     from rucket.recovery.report import Progress
-    from rucket.store.blobs.file_blobs import FileBlobs
+    from rucket.store.blobs.files.file_blobs import FileBlobs
 
 
 class Restored(NamedTuple):

@@ -21,7 +21,7 @@ from rucket.model import layout
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import blob_origin
-from rucket.store.blobs.device_records import (
+from rucket.store.blobs.devices.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
     IDENTITY_NAME,
@@ -29,7 +29,7 @@ from rucket.store.blobs.device_records import (
     DeviceUse,
     KnownDevice,
 )
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import replace_small_file
 

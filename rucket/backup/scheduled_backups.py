@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rucket.backup.cluster_backup import back_up_cluster
 from rucket.backup.key_wrapping import name_secrets
-from rucket.config.backup import S3_SCHEME
+from rucket.config.tables.backup import S3_SCHEME
 from rucket.jobs.backups import Backups
 from rucket.model.errors import BackupTargetError
 from rucket.store.backups.creation import complete_backups

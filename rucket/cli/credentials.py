@@ -12,7 +12,7 @@ from rucket.cli.local_server import default_server, server_at, server_of_setting
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.root_key import machine_secret, with_existing_secret, with_generated_secret
 from rucket.config.sources import load_settings
-from rucket.daemon.root_key import local_server_of
+from rucket.daemon.startup.root_key import local_server_of
 from rucket.datadir.machine_disks import DiskSurvey, find_store, format_paths
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock

@@ -14,10 +14,10 @@ import typer
 from rucket.cli.credentials import shell_lines
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
-from rucket.daemon.root_key import check_root_key, local_server_of
 from rucket.daemon.server import run_server
-from rucket.daemon.service_manager import report_ready
-from rucket.daemon.start_checks import check_start
+from rucket.daemon.startup.root_key import check_root_key, local_server_of
+from rucket.daemon.startup.start_checks import check_start
+from rucket.daemon.supervising.service_manager import report_ready
 from rucket.daemon.version import VERSION
 from rucket.datadir.machine_disks import format_paths
 from rucket.model.errors import ConfigurationError

@@ -10,8 +10,8 @@ from typing import Annotated, Final
 import typer
 
 from rucket.cli.serve import start_or_check
-from rucket.config.minio import MinioCommand, translate
-from rucket.daemon.process_control import use_one_arena
+from rucket.config.from_minio.minio import MinioCommand, translate
+from rucket.daemon.children.process_control import use_one_arena
 from rucket.observe.log import configure_logging, get_logger
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)

@@ -8,7 +8,8 @@ fragment, so a disk can write it directly::
 |                            ╰─────── run ───────╯╰ carry for the next buffer
 
 A run is never modified after it has been returned, so a slow disk or link may keep it for any time.
-The allocator reuses its memory once nothing references it (`rucket.daemon.process_control`).
+The allocator reuses its memory once nothing references it
+(`rucket.daemon.children.process_control`).
 """
 
 from __future__ import annotations

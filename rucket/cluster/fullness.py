@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.observe.metrics.device_metrics import DeviceState
-from rucket.store.blobs.device_space import PART_SIZE_BYTES
+from rucket.store.blobs.devices.device_space import PART_SIZE_BYTES
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:

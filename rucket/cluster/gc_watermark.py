@@ -8,7 +8,7 @@ single node must not stop garbage collection for the whole cluster, so there are
 
 - A node is ignored if it is unreachable and has been marked out, or has been unreachable for too
   long.
-- A stalled node whose open reads have all pinned their blobs (`rucket.service.open_readers`)
+- A stalled node whose open reads have all pinned their blobs (`rucket.service.data.open_readers`)
   reports the timestamp `NO_READERS`. Only its pinned blobs are kept.
 
 A read on an ignored node may fail. The read cannot return wrong data, because blob IDs are never

@@ -1,1 +1,1 @@
-"""Server configuration: one module per TOML table, and the code that loads them."""
+"""Server configuration: the settings, and the code that loads them."""

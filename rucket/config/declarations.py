@@ -51,13 +51,13 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
     from pathlib import Path
 
-    from rucket.config.declare import (
+    from rucket.config.settings import Settings
+    from rucket.config.tables.declare import (
         AccountDeclaration,
         BucketDeclaration,
         PolicyDeclaration,
         UserDeclaration,
     )
-    from rucket.config.settings import Settings
     from rucket.policy.access_control_list import AccessControlList
     from rucket.state.regions.entities import EntityKind
 

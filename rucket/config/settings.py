@@ -18,33 +18,33 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, Field, PrivateAttr, SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
-from rucket.config.audit import AuditSettings
-from rucket.config.backup import BackupSettings
-from rucket.config.cluster import ClusterSettings
-from rucket.config.console import ConsoleSettings
-from rucket.config.database import DatabaseSettings
-from rucket.config.declare import DeclareSettings
 from rucket.config.default_sizes import (
     WORKERS_MAX,
     MemoryShare,
     default_workers,
 )
-from rucket.config.events import EventSettings
-from rucket.config.geo import GeoSettings
-from rucket.config.machine import MachineSettings
-from rucket.config.notifications import NotificationSettings
-from rucket.config.oidc import IssuerSettings
-from rucket.config.outbound import OutboundSettings
 from rucket.config.profiles import SESSION_S_MAX, with_profile
-from rucket.config.replication import ReplicationSettings
-from rucket.config.section import Section
-from rucket.config.storage import StorageSettings
-from rucket.config.tracing import TracingSettings
+from rucket.config.tables.audit import AuditSettings
+from rucket.config.tables.backup import BackupSettings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.console import ConsoleSettings
+from rucket.config.tables.database import DatabaseSettings
+from rucket.config.tables.declare import DeclareSettings
+from rucket.config.tables.events import EventSettings
+from rucket.config.tables.geo import GeoSettings
+from rucket.config.tables.machine import MachineSettings
+from rucket.config.tables.notifications import NotificationSettings
+from rucket.config.tables.oidc import IssuerSettings
+from rucket.config.tables.outbound import OutboundSettings
+from rucket.config.tables.replication import ReplicationSettings
+from rucket.config.tables.section import Section
+from rucket.config.tables.storage import StorageSettings
+from rucket.config.tables.tracing import TracingSettings
 from rucket.model.encoding.bind_address import BindAddress, parse_bind_address, parse_host
 from rucket.model.encoding.client_address import is_loopback_name
 from rucket.model.names import REGION_NAME
 from rucket.service.context import DEFAULT_API_BEHAVIOR, ApiBehavior, ConfiguredUser
-from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX
+from rucket.service.data.upload_memory import BODY_MEMORY_BYTES_MAX
 from rucket.validation.weak_secrets import is_weak_secret
 
 ENVIRONMENT_PREFIX: Final = "RUCKET__"

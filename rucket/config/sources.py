@@ -22,9 +22,9 @@ from pydantic import BaseModel, ValidationError
 from pydantic_settings import EnvSettingsSource
 from pydantic_settings.exceptions import SettingsError
 
-from rucket.config.declare import DOCUMENT_KEYS
 from rucket.config.root_key import with_existing_secret
 from rucket.config.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
+from rucket.config.tables.declare import DOCUMENT_KEYS
 from rucket.config.text_files import parse_toml, read_text
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.validation.units import syntax_hint

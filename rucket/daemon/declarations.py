@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.config.settings import Settings
-    from rucket.daemon.child import StopSignal
+    from rucket.daemon.children.child import StopSignal
     from rucket.net.regions.region_client import RegionClient
     from rucket.service.context import ServiceContext
 

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket.config.settings import Settings
-from rucket.daemon import node
-from rucket.daemon.process_control import raise_open_files_limit
+from rucket.daemon.children.process_control import raise_open_files_limit
+from rucket.daemon.roles import node
 from rucket.daemon.wiring.store_access import access_store
 from rucket.datadir.access import prepare_data_directory
 from rucket.devices.node_devices import prepare_node_devices

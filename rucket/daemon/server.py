@@ -11,16 +11,20 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from rucket.config.declarations import read_declarations
-from rucket.daemon.clock_watch import start_guard, trusted_time_file
+from rucket.daemon.children.handshake import ExitCode
 from rucket.daemon.declarations import DECLARATIONS
-from rucket.daemon.device_monitor import member_of
-from rucket.daemon.handshake import ExitCode
-from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
-from rucket.daemon.preflight import check_addresses, check_member_addresses, register_master_key
-from rucket.daemon.root_key import prepare_root_key, publish_generated_key
-from rucket.daemon.start_checks import check_data, check_machine
-from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
+from rucket.daemon.monitors.clock_watch import start_guard, trusted_time_file
+from rucket.daemon.monitors.device_monitor import member_of
+from rucket.daemon.repair.index_repair import IndexRepair
+from rucket.daemon.startup.preflight import (
+    check_addresses,
+    check_member_addresses,
+    register_master_key,
+)
+from rucket.daemon.startup.root_key import prepare_root_key, publish_generated_key
+from rucket.daemon.startup.start_checks import check_data, check_machine
+from rucket.daemon.supervising.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
 from rucket.datadir.access import prepare_data_directory
 from rucket.datadir.damaged_metadata import set_damage_aside

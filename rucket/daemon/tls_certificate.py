@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rucket.config.settings import ServerSettings
-    from rucket.daemon.child import StopSignal
+    from rucket.daemon.children.child import StopSignal
     from rucket.net.http.server import HttpServer
     from rucket.ports.tasks import Tasks
 

@@ -3,7 +3,7 @@
 The lock is a flock(2) on ``DATA_DIR/LOCK``. The supervisor's child processes inherit the locked
 file, so the lock is released only when the last process exits. The directory therefore stays locked
 if the supervisor is killed while the node process is still waiting for the disk.
-`rucket.daemon.stuck_readers` explains the exceptions.
+`rucket.daemon.children.stuck_readers` explains the exceptions.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.observe.log import get_logger
-from rucket.store.blobs.device_preparation import read_registry
-from rucket.store.blobs.device_records import DeviceUse
+from rucket.store.blobs.devices.device_preparation import read_registry
+from rucket.store.blobs.devices.device_records import DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -5,7 +5,7 @@ A corrupt index is rebuilt from the log, and a corrupt log is restored from peer
 ::
 
     node process   cannot read the metadata ─> confirms that a replacement is available
-                                               (`rucket.daemon.metadata_recovery`)
+                                               (`rucket.daemon.repair.metadata_recovery`)
                                             ─> writes state/damage.json, and all processes stop
     server         moves the index, or also the log and checkpoints, to damaged-*/ and restarts
 

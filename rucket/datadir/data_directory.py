@@ -57,7 +57,7 @@ from rucket.model.errors import (
 from rucket.model.formats import unknown_format
 from rucket.model.rotating_key import accepted_keys, rotating_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, PREVIOUS_CLUSTER_VERSION
-from rucket.store.blobs.device_preparation import DevicePaths
+from rucket.store.blobs.devices.device_preparation import DevicePaths
 from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import (
     DocumentFormat,

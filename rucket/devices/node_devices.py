@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from typing_extensions import override
 
 from rucket.cluster.log.consensus_state import record_lost_data
-from rucket.config.storage import PackedSettings
+from rucket.config.tables.storage import PackedSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.disk_adoption import remove_confirmation
@@ -39,12 +39,12 @@ from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
 from rucket.runtime.device_waits import DeviceWaits
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX, packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
-from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
-from rucket.store.blobs.device_preparation import (
+from rucket.store.blobs.devices.blob_device import BlobDevice
+from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
+from rucket.store.blobs.devices.device_preparation import (
     DeviceOwner,
     check_devices,
     prepare_devices,
@@ -53,11 +53,13 @@ from rucket.store.blobs.device_preparation import (
     record_drained,
     write_registry,
 )
-from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
-from rucket.store.blobs.device_table import ignore_wait
-from rucket.store.blobs.draining import DeviceDrain
-from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
+from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
+from rucket.store.blobs.devices.device_table import ignore_wait
+from rucket.store.blobs.devices.forgotten_blobs import ForgottenBlobs
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.evacuation.quarantine_drain import QuarantineDrain
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.ownership import BlobOwnership
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
@@ -65,21 +67,19 @@ from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
-from rucket.store.blobs.quarantine_drain import QuarantineDrain
-from rucket.store.blobs.rescue import DeviceRescue
 from rucket.store.sync_strategy import ALWAYS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from rucket.config.storage import StorageSettings
+    from rucket.config.tables.storage import StorageSettings
     from rucket.model.names import BlobId
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
     from rucket.ports.disk import Disk
     from rucket.runtime.asyncio_tasks import AsyncioTasks
-    from rucket.store.blobs.hidden_fragments import IsCounted
+    from rucket.store.blobs.evacuation.hidden_fragments import IsCounted
+    from rucket.store.blobs.evacuation.rescue import BlobsByPrefix
     from rucket.store.blobs.placement import ReportedClasses
-    from rucket.store.blobs.rescue import BlobsByPrefix
     from rucket.store.sync_strategy import SyncStrategy
 
 _WATCH_INTERVAL_S: Final = 1.0

@@ -15,7 +15,7 @@ from rucket.state.rows import cluster_nodes
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
-    from rucket.config.storage import StorageSettings
+    from rucket.config.tables.storage import StorageSettings
 
 _logger = logging.getLogger(__name__)
 

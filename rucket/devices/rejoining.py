@@ -26,8 +26,13 @@ from rucket.datadir.declared_mounts import location_in_file_system
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET
-from rucket.store.blobs.device_preparation import read_owner, read_registry
-from rucket.store.blobs.device_records import DEVICE_OWNER, IDENTITY_NAME, OWNER_NAME, OwnerRecord
+from rucket.store.blobs.devices.device_preparation import read_owner, read_registry
+from rucket.store.blobs.devices.device_records import (
+    DEVICE_OWNER,
+    IDENTITY_NAME,
+    OWNER_NAME,
+    OwnerRecord,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable

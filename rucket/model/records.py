@@ -51,7 +51,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=False):
 class Compression(Record, frozen=True):
     """Describes an extent that fills its blob with zstd frames.
 
-    See `rucket.service.compressed_extents`.
+    See `rucket.service.data.compressed_extents`.
 
     Attributes:
         original_size_bytes: the size that the extent would have without compression. If the object

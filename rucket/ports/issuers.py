@@ -26,7 +26,7 @@ class KeySource(Protocol):
 class Issuer:
     """An issuer whose tokens the operator trusts.
 
-    `rucket.config.oidc` documents the attributes that come from the configuration.
+    `rucket.config.tables.oidc` documents the attributes that come from the configuration.
 
     Attributes:
         console_audience: The console's client ID if users sign in through this issuer, or empty.

@@ -3,7 +3,7 @@
 Log timestamps never decrease, and expirations cannot be undone, so both use this clock. Until a
 jump is confirmed, the clock continues from the last trusted time at the monotonic clock's pace.
 The time during which a server was stopped counts as a jump, because the server cannot tell the two
-apart. `rucket.daemon.clock_watch` looks for the evidence.
+apart. `rucket.daemon.monitors.clock_watch` looks for the evidence.
 """
 
 from __future__ import annotations

@@ -10,11 +10,11 @@ from rucket.model.buckets.compression import DefaultCompression
 from rucket.model.buckets.declared_items import DeclaredItems
 from rucket.model.objects.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
-from rucket.service.blob_batching import BlobBatcher
+from rucket.service.data.blob_batching import BlobBatcher
+from rucket.service.data.new_blobs import NewBlobs
+from rucket.service.data.open_readers import OpenReaders
+from rucket.service.data.upload_memory import UploadMemory
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.new_blobs import NewBlobs
-from rucket.service.open_readers import OpenReaders
-from rucket.service.upload_memory import UploadMemory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -14,7 +14,7 @@ from rucket.datadir.machine_records import RECORD_NAME
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
-from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.devices.device_preparation import read_registry
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -33,14 +33,14 @@ from rucket.ports.asgi import (
     ClientGoneError,
     Fallback,
 )
+from rucket.service.data.open_readers import ReadAbortedError
 from rucket.service.geo.requests.placement import allows_stale_reads
 from rucket.service.geo.serving.gate import gate_of
-from rucket.service.health_checks import HealthChecks
+from rucket.service.health.health_checks import HealthChecks
+from rucket.service.health.minority_reads import may_read_without_majority
+from rucket.service.health.upgrade_gate import UpgradeGate
 from rucket.service.limits.rate_limiter import RateLimiter
-from rucket.service.minority_reads import may_read_without_majority
-from rucket.service.open_readers import ReadAbortedError
 from rucket.service.overload.admission_queue import AdmissionQueue
-from rucket.service.upgrade_gate import UpgradeGate
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM, try_to_catch_up
 from rucket.wire.early_refusals import SHED_OPERATION, UploadRefusals

@@ -17,7 +17,7 @@ from rucket.model.errors import (
 )
 from rucket.model.handled_errors import release_frames
 from rucket.service.geo.serving.gate import gate_of
-from rucket.service.settings_guard import guard_of
+from rucket.service.settings_checks.settings_guard import guard_of
 from rucket.wire.admin import api as admin
 from rucket.wire.iam import api as iam
 from rucket.wire.minio import api as minio

@@ -11,7 +11,7 @@ from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.operation import S3Response
 
 if TYPE_CHECKING:
-    from rucket.service.health_checks import HealthChecks
+    from rucket.service.health.health_checks import HealthChecks
 
 HEALTH_PREFIX: Final = b"/minio/health/"
 

@@ -6,8 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.policy.requester import ANONYMOUS
+from rucket.service.data.upload_memory import MemoryCharge
 from rucket.service.overload.administrators import is_administrator
-from rucket.service.upload_memory import MemoryCharge
 from rucket.wire.s3.protocol.body import (
     NO_BODY,
     RequestBody,

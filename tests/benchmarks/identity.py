@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result, table_of
-from rucket.daemon.process import tune_memory
+from rucket.daemon.supervising.process import tune_memory
 from rucket.model.entities import EntityWrite
 from rucket.ports.index import Index
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access

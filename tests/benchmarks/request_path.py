@@ -25,7 +25,7 @@ from loadtests.bench.gates.cpu_gate import Cost
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result, table_of
 from rucket.config.sources import load_settings
-from rucket.daemon.process import tune_memory
+from rucket.daemon.supervising.process import tune_memory
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads

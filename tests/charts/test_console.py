@@ -4,7 +4,7 @@ import tomllib
 
 import pytest
 
-from rucket.config.console import ConsoleSettings
+from rucket.config.tables.console import ConsoleSettings
 
 INGRESS = {"enabled": True, "tls": [{"hosts": ["example.com"]}]}
 PUBLIC = {"enabled": True, "publicUrl": "https://example.com/console", "ingress": INGRESS}

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from rucket.config.declarations import read_declarations
-from rucket.config.declare import BucketDeclaration
 from rucket.config.sources import load_settings
+from rucket.config.tables.declare import BucketDeclaration
 from tests.charts.conftest import CHART
 
 _READ = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}

@@ -10,7 +10,7 @@ from rucket.daemon.wiring.listeners import malformed_request_response
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.runtime.system import SystemClock
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 
 
 async def _pieces(*, fails=False):

@@ -6,7 +6,7 @@ import pytest
 
 from rucket.console.pages.objects import archives
 from rucket.model.errors import SlowDown
-from rucket.service.upload_memory import MemoryCharge, UploadMemory
+from rucket.service.data.upload_memory import MemoryCharge, UploadMemory
 
 
 async def test_a_large_zip_is_refused_before_it_starts_while_others_hold_the_memory(monkeypatch):

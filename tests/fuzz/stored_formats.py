@@ -23,10 +23,10 @@ from rucket.net.cluster.member_handshake import decode_member_hello, encode_memb
 from rucket.net.commits import commit_protocol
 from rucket.net.sockets.framed_connection import FramedConnection
 from rucket.ports.transport import ConnectionLostError
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import KeyRing, MasterKey, new_data_key
 from rucket.service.identity.sealed_secrets import SecretSealer
-from rucket.service.reading import ByteSpan
 from rucket.state import rows
 from rucket.state.commands import MalformedCommandError, decode_command, encode_command
 from rucket.state.outcomes import (
@@ -41,7 +41,7 @@ from rucket.state.outcomes import (
 from rucket.store.backup_manifest import BACKUP_MANIFEST
 from rucket.store.backups.blob_pieces import decode_piece, encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP
-from rucket.store.blobs.blob_file_format import (
+from rucket.store.blobs.files.blob_file_format import (
     FOOTER_SIZE_BYTES,
     Footer,
     decode_checksums,

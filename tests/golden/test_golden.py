@@ -22,7 +22,7 @@ from rucket.state import rows
 from rucket.state.commands import Command, decode_command, decode_envelope, encode_command
 from rucket.state.outcomes import decode_outcome, encode_outcome
 from rucket.state.regions.entities import ENTITY
-from rucket.store.blobs.blob_file_format import decode_checksums, decode_footer
+from rucket.store.blobs.files.blob_file_format import decode_checksums, decode_footer
 from rucket.store.blobs.packed.relocation_map_format import decode_relocation_map
 from rucket.store.blobs.packed.segment_format import decode_record_header, decode_segment_header
 from rucket.store.wal.recovery import read_frames

@@ -160,15 +160,15 @@ from rucket.state.regions import entities
 from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, backup_name_at
-from rucket.store.blobs.blob_file_format import encode_tail
 from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
-from rucket.store.blobs.device_records import (
+from rucket.store.blobs.devices.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
     DeviceIdentity,
     DeviceUse,
     KnownDevice,
 )
+from rucket.store.blobs.files.blob_file_format import encode_tail
 from rucket.store.blobs.packed.relocation_map_format import RecordLocation, encode_relocation_map
 from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE,

@@ -10,9 +10,9 @@ from rucket.model.errors import S3Error
 from rucket.model.records import Checksum
 from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
+from rucket.service.data.reading import ByteSpan, ContentStream
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest
-from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3 import buckets, copying, multipart, objects
 from rucket.service.s3.copying import CopyPlan, PartPlan
 from rucket.service.s3.listing import ListingQuery, list_objects

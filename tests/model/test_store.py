@@ -19,7 +19,7 @@ from hypothesis.stateful import initialize, invariant, precondition, rule
 
 from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.records import BucketStatistics
-from rucket.service.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.state.rows import find_bucket, find_statistics
 from tests.model.blob_files import check_blobs
 from tests.model.encryption_rules import EncryptionRules

@@ -17,7 +17,7 @@ from rucket.model.records import StreamPosition
 from rucket.model.watermark import Watermark
 from rucket.ports.index import FullRow, Index, Row, Table
 from rucket.ports.log import LogEntry
-from rucket.service.open_readers import OpenReaders
+from rucket.service.data.open_readers import OpenReaders
 from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions

@@ -20,7 +20,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rucket.daemon.index_repair import IndexRepair
+from rucket.daemon.repair.index_repair import IndexRepair
 from rucket.daemon.wiring.job_ports import JobObservers, JobPorts
 from rucket.daemon.wiring.jobs import NodeJobs, build_jobs
 from rucket.datadir.host import Host
@@ -36,13 +36,13 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.net.commits.commit_server import CommitServer
 from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
-from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import ConfiguredUser, GatewayContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
+from rucket.service.garbage.gc_watermark import publish_watermark, publish_watermark_periodically
+from rucket.service.health.upgrade_gate import UpgradeGate
 from rucket.service.notifications.origins import AttributedCommits
-from rucket.service.upgrade_gate import UpgradeGate
+from rucket.service.settings_checks.active_key import with_active_key
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.deferred_sync import run_sync_timer

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from rucket.service.data.open_readers import OpenReaders
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.open_readers import OpenReaders
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncStrategy
 

@@ -15,7 +15,7 @@ from rucket.state.apply import apply_entries
 from rucket.state.commands import DeleteObject, PutObject, decode_command
 from rucket.state.outcomes import RecentOutcomes
 from rucket.state.rows import find_object_with_content
-from rucket.store.blobs.file_blobs import FileBlobWriter
+from rucket.store.blobs.files.file_blobs import FileBlobWriter
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.store import Store
 from rucket.store.wal.wal import Wal

@@ -38,7 +38,7 @@ class Site:
         return f"{self.function}:{self.call}"
 
 
-REPEATED_COPY = "rucket.store.blobs.file_blobs._sync_if_intact"
+REPEATED_COPY = "rucket.store.blobs.files.file_blobs._sync_if_intact"
 """Only a replica that arrives twice reaches this sync. `test_copy_cuts` has its mutant."""
 
 

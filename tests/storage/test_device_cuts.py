@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
+from rucket.store.blobs.devices.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.survivors import Thoroughness, after_power_cut
@@ -12,7 +12,7 @@ from tests.storage.survivors import Thoroughness, after_power_cut
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.store.blobs.device_records import KnownDevice
+    from rucket.store.blobs.devices.device_records import KnownDevice
 
 _DEVICES = ["/one", "/two"]
 _PLACES = DevicePaths("/data", "/data/devices.json", "/data/run/devices")

@@ -12,7 +12,7 @@ import pytest
 
 from rucket.datadir.access import is_in_use
 from rucket.model.identifiers.slot_ids import blob_of
-from rucket.store.blobs.device_space import FREE_BYTES_AGE_S_MAX
+from rucket.store.blobs.devices.device_space import FREE_BYTES_AGE_S_MAX
 from tests.support.clients import client_of
 from tests.support.direct_writes import (
     DATA,

@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import CorruptionError, OperatingError
-from rucket.store.blobs.blob_device import BlobDevice
-from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_flags import DeviceFlags
-from rucket.store.blobs.device_records import IDENTITY_NAME
-from rucket.store.blobs.draining import DeviceDrain
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.devices.blob_device import BlobDevice
+from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.devices.device_flags import DeviceFlags
+from rucket.store.blobs.devices.device_records import IDENTITY_NAME
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.store.blobs.rescue import DeviceRescue
 from tests.simulator.process import SimulatedRandom
 from tests.simulator.threads import SimulatedThreads
 from tests.storage.images import Camera, Image, blank_image, restore

@@ -39,7 +39,7 @@ SITES = [
 ]
 EQUIVALENT = frozenset({"rucket.store.wal.segment_files.SegmentFiles._create_spare:sync_data"})
 SHOWS_IN = {
-    "rucket.store.blobs.file_blobs": "put blob",
+    "rucket.store.blobs.files.file_blobs": "put blob",
     "rucket.store.blobs.packed": "put packed",
     "rucket.store.checkpoints": "index checkpoints",
     "rucket.store.small_documents": "compaction",

@@ -79,10 +79,14 @@ def load() -> Callable[..., None]:
     typer_main.get_command = functools.cache(typer_main.get_command)
     for module in ("rucket.cli.main", *command_line._COMMANDS.values()):
         typer_main.get_command(importlib.import_module(module).app)
-    for module in importlib.import_module("rucket.daemon.supervisor").ROLE_MODULES.values():
+    for module in importlib.import_module(
+        "rucket.daemon.supervising.supervisor"
+    ).ROLE_MODULES.values():
         importlib.import_module(module)
     importlib.import_module("rucket.daemon.machine.start")
-    for modules in importlib.import_module("rucket.daemon.subsystems").SUBSYSTEMS.values():
+    for modules in importlib.import_module(
+        "rucket.daemon.supervising.subsystems"
+    ).SUBSYSTEMS.values():
         for module in modules:
             importlib.import_module(module)
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.cli.admin.client import AdminClient, is_loopback
-from rucket.config.endpoints import read_url
+from rucket.config.tables.endpoints import read_url
 from rucket.model.errors import ConfigurationError
 from rucket.wire.sigv4.signer import SigningCredentials
 

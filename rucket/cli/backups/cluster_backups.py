@@ -18,9 +18,9 @@ from rucket.backup.cluster_backup import (
 )
 from rucket.backup.key_wrapping import operator_secrets
 from rucket.cli.output.progress_bars import ProgressBars
-from rucket.config.backup import S3_SCHEME, check_backup_location
-from rucket.config.minio import client_variables, settings_of_urls
+from rucket.config.from_minio.minio import client_variables, settings_of_urls
 from rucket.config.sources import load_settings
+from rucket.config.tables.backup import S3_SCHEME, check_backup_location
 from rucket.daemon.machine.running_node import stranded_devices_beside
 from rucket.daemon.scratch_store import scratch_store
 from rucket.daemon.wiring.index_readers import host_of

@@ -15,7 +15,7 @@ import typer
 import uvloop
 
 from rucket.cli.command_group import OptionGroup
-from rucket.config.endpoints import read_server_url
+from rucket.config.tables.endpoints import read_server_url
 from rucket.migration.aws_credentials import AwsCredentials, checked_credentials
 from rucket.migration.objects.connection import (
     LISTING_TIMEOUT_S,

@@ -17,8 +17,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.store.blobs.blob_file_inspection import BlobInspection, inspect_blob
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
+from rucket.store.blobs.files.blob_file_inspection import BlobInspection, inspect_blob
 from rucket.store.blobs.mirrors.mirror_inspection import inspect_mirrored_blob
 from rucket.store.blobs.packed.segment_inspection import RecordInspection, inspect_packed_blob
 

@@ -13,7 +13,7 @@ import typer
 
 from rucket.cli.login.cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
 from rucket.cli.login.flow import LoginFlow
-from rucket.config.endpoints import read_server_url
+from rucket.config.tables.endpoints import read_server_url
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.services.issuer_client import is_secure_url
 from rucket.ports.issuers import IssuerError

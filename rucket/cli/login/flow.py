@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.request import getproxies
 
 from rucket.cli.login.cache import TemporaryCredentials
-from rucket.config.endpoints import read_secret_file
+from rucket.config.tables.endpoints import read_secret_file
 from rucket.model.encoding.oauth import challenge_parameters, client_credentials
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.identifiers.session_names import session_name_of

@@ -8,7 +8,7 @@ import typer
 
 from rucket.cli.command_group import CommandGroup
 from rucket.cli.server_options import ConfirmedOption, SettingsFileOption
-from rucket.config.minio import expand_directories
+from rucket.config.from_minio.minio import expand_directories
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.recovery import plan_recovery, recover
 from rucket.datadir.machine_disks import DiskSurvey, format_paths

@@ -23,8 +23,8 @@ from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
 from rucket.state.rows import referenced_among
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping, Sequence

@@ -21,7 +21,7 @@ from rucket.model.errors import CorruptionError
 from rucket.model.identifiers.slot_ids import slot_of
 from rucket.observe.metrics.device_metrics import DirectRead
 from rucket.ports.blob_streams import FragmentSource
-from rucket.store.blobs.device_table import STALL_S_MAX
+from rucket.store.blobs.devices.device_table import STALL_S_MAX
 from rucket.store.blobs.placement import DeviceShare, ReplicaSpread
 
 if TYPE_CHECKING:

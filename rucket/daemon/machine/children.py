@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.config.cluster import blob_address
-from rucket.daemon.child import notify_supervisor
-from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
+from rucket.config.tables.cluster import blob_address
+from rucket.daemon.children.child import notify_supervisor
+from rucket.daemon.children.handshake import READY, REFUSED, ExitCode, exit_code_of
+from rucket.daemon.children.process_control import name_process
 from rucket.daemon.machine.metadata_move import move_metadata
 from rucket.daemon.machine.metrics import MachineMetrics
 from rucket.daemon.machine.node_settings import forget_replaced_devices, node_settings
-from rucket.daemon.machine_board import Service
-from rucket.daemon.port_sharing import SILENT_S, is_outdone
-from rucket.daemon.process import ForkedProcess
-from rucket.daemon.process_control import name_process
-from rucket.daemon.process_slot import ProcessSlot, describe_exit
 from rucket.daemon.server import run_server
-from rucket.daemon.shutdown import KILL_WAIT_S
-from rucket.daemon.sibling_stores import describe_store
-from rucket.daemon.siblings import SIBLINGS, Listeners, Port, stop_listening
+from rucket.daemon.sharing.machine_board import Service
+from rucket.daemon.sharing.port_sharing import SILENT_S, is_outdone
+from rucket.daemon.sharing.sibling_stores import describe_store
+from rucket.daemon.sharing.siblings import SIBLINGS, Listeners, Port, stop_listening
+from rucket.daemon.supervising.process import ForkedProcess
+from rucket.daemon.supervising.process_slot import ProcessSlot, describe_exit
+from rucket.daemon.supervising.shutdown import KILL_WAIT_S
 from rucket.datadir.machine_records import RECORD_NAME
 from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.machine.addresses import NodeAddresses
     from rucket.daemon.machine.node_settings import NodePlan
-    from rucket.daemon.machine_board import MachineBoard
-    from rucket.daemon.siblings import DrainBarrier
+    from rucket.daemon.sharing.machine_board import MachineBoard
+    from rucket.daemon.sharing.siblings import DrainBarrier
     from rucket.datadir.machine_records import Store
     from rucket.model.encoding.bind_address import BindAddress
 

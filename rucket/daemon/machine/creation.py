@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rucket.cluster.machine_layout import layout_for
-from rucket.config.parity import paths_on_shared_disks
+from rucket.config.from_minio.parity import paths_on_shared_disks
 from rucket.daemon.machine.space_plans import plan_conversion
 from rucket.datadir.access import is_in_use, refuse_minio_data
 from rucket.datadir.cluster_membership import check_standalone
@@ -21,7 +21,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import is_container_layer
 from rucket.model.errors import DataDirectoryError
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.devices.device_preparation import read_registry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.rewrite_plan import describe_shortage, plan_rewrite
-from rucket.config.parity import paths_on_shared_disks
+from rucket.config.from_minio.parity import paths_on_shared_disks
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.disk_adoption import (
     CONFIRMATION_NAME,

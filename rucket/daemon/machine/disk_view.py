@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.config.parity import paths_on_shared_disks
+from rucket.config.from_minio.parity import paths_on_shared_disks
 from rucket.daemon.machine.disk_set import RETIRED_REASON
 from rucket.disk.physical_disks import is_container_layer
 from rucket.ports.machine import DiskStatus, MachineDisk, MachineView
-from rucket.store.blobs.device_space import PART_SIZE_BYTES
+from rucket.store.blobs.devices.device_space import PART_SIZE_BYTES
 from rucket.store.space_budget import replica_space_bytes
 
 if TYPE_CHECKING:

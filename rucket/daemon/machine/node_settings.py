@@ -12,17 +12,17 @@ from typing_extensions import override
 
 from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
 from rucket.cluster.placement import FragmentsPer
-from rucket.config.cluster import ClusterSettings
 from rucket.config.default_sizes import MemoryShare, default_workers
 from rucket.config.root_key import machine_secret
-from rucket.config.storage import DeviceSettings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.storage import DeviceSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_records import DATA_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError
-from rucket.store.blobs.device_preparation import read_registry, record_forgotten
-from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
+from rucket.store.blobs.devices.device_preparation import read_registry, record_forgotten
+from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.config.root_key import machine_secret, with_generated_secret
-from rucket.daemon.clock_watch import start_guard, trusted_time_file
+from rucket.daemon.children.process_control import raise_open_files_limit, use_one_arena
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
 from rucket.daemon.machine.disk_set import DiskSet
@@ -16,13 +16,13 @@ from rucket.daemon.machine.growth import begin_growth, find_growth
 from rucket.daemon.machine.node_settings import memory_share, node_settings, plan_node
 from rucket.daemon.machine.recovery import is_recovered
 from rucket.daemon.machine.supervisor import MachineSupervisor
-from rucket.daemon.preflight import check_addresses, warn_about_memory
-from rucket.daemon.process import prepare_children
-from rucket.daemon.process_control import raise_open_files_limit, use_one_arena
+from rucket.daemon.monitors.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.server import exit_on_signals
-from rucket.daemon.start_checks import check_start
-from rucket.daemon.subsystems import SUBSYSTEMS, configured_modules
-from rucket.daemon.supervisor import CONSOLE_MODULE, ROLE_MODULES
+from rucket.daemon.startup.preflight import check_addresses, warn_about_memory
+from rucket.daemon.startup.start_checks import check_start
+from rucket.daemon.supervising.process import prepare_children
+from rucket.daemon.supervising.subsystems import SUBSYSTEMS, configured_modules
+from rucket.daemon.supervising.supervisor import CONSOLE_MODULE, ROLE_MODULES
 from rucket.daemon.version import VERSION
 from rucket.datadir.access import is_in_use
 from rucket.datadir.data_directory import DataDirectory
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rucket.config.settings import Settings
-    from rucket.daemon.handshake import ExitCode
+    from rucket.daemon.children.handshake import ExitCode
     from rucket.datadir.machine_disks import DiskState
     from rucket.datadir.machine_records import Store
 

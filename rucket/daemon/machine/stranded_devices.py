@@ -5,16 +5,16 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from rucket.daemon.machine_board import BoardLink
+from rucket.daemon.sharing.machine_board import BoardLink
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.ports.machine import SharedDevice
-from rucket.store.blobs.device_preparation import read_identity
-from rucket.store.blobs.device_records import IDENTITY_NAME
+from rucket.store.blobs.devices.device_preparation import read_identity
+from rucket.store.blobs.devices.device_records import IDENTITY_NAME
 
 if TYPE_CHECKING:
     from rucket.daemon.machine.disk_set import DiskSet
-    from rucket.daemon.machine_board import MachineBoard
+    from rucket.daemon.sharing.machine_board import MachineBoard
     from rucket.ports.machine import StrandedDevices
 
 

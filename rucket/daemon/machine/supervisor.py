@@ -26,11 +26,11 @@ from rucket.daemon.machine.disk_view import DiskViews
 from rucket.daemon.machine.node_settings import plan_node, worker_count
 from rucket.daemon.machine.rebuilding import Rebuilding
 from rucket.daemon.machine.stranded_devices import offer_stranded_devices
-from rucket.daemon.machine_board import MachineBoard
-from rucket.daemon.shared_limits import shared_token_buckets
-from rucket.daemon.shutdown import KILL_WAIT_S
-from rucket.daemon.siblings import DrainBarrier
-from rucket.daemon.supervision import Supervision, track_activity
+from rucket.daemon.sharing.machine_board import MachineBoard
+from rucket.daemon.sharing.shared_limits import shared_token_buckets
+from rucket.daemon.sharing.siblings import DrainBarrier
+from rucket.daemon.supervising.shutdown import KILL_WAIT_S
+from rucket.daemon.supervising.supervision import Supervision, track_activity
 from rucket.observe.log import get_logger
 from rucket.runtime.activity import ACTIVITY
 

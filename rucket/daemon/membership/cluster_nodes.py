@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 import msgspec
 
 from rucket.cluster.placement import FragmentsPer, agreed_policy
-from rucket.config.cluster import add_node_command
+from rucket.config.tables.cluster import add_node_command
 from rucket.daemon.membership.disk_reporter import DiskReporter
 from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
 from rucket.model.device_numbers import with_former_devices
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.blobs.surplus_replicas import SurplusReplicaRemover
     from rucket.cluster.placement import Policy
-    from rucket.config.cluster import ClusterSettings
+    from rucket.config.tables.cluster import ClusterSettings
     from rucket.model.records import AgreedPlacement, NodeDevice
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import DiskCounts

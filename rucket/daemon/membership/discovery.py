@@ -23,14 +23,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from pydantic import PrivateAttr, ValidationError
 from typing_extensions import override
 
-from rucket.config.cluster import (
+from rucket.config.tables.cluster import (
     NODE_COUNT_MAX,
     ClusterSettings,
     add_node_command,
     check_member,
     describe_collision,
 )
-from rucket.config.discovery import Ec2Source, HostsSource, parse_source
+from rucket.config.tables.discovery import Ec2Source, HostsSource, parse_source
 from rucket.daemon.membership.identity import identity_of
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk

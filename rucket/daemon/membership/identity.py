@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket.net.cluster.member_identity import MemberIdentity
 
 if TYPE_CHECKING:
-    from rucket.config.cluster import ClusterSettings
+    from rucket.config.tables.cluster import ClusterSettings
     from rucket.ports.clock import Clock
 
 

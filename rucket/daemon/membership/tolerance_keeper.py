@@ -25,7 +25,7 @@ from rucket.state.rules.cluster_rules import NODE_COUNT_MIN
 
 if TYPE_CHECKING:
     from rucket.cluster.erasure import Profile
-    from rucket.config.cluster import ClusterSettings
+    from rucket.config.tables.cluster import ClusterSettings
     from rucket.model.records import AgreedPlacement, ClusterNode
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.service.context import ServiceContext

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from rucket.cluster.fullness import is_full, is_in_full_minority
 from rucket.config.shared_settings import shared_values
 from rucket.daemon.declarations import DECLARATIONS
-from rucket.daemon.failed_disks import FailedDisks
+from rucket.daemon.sharing.failed_disks import FailedDisks
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
@@ -62,9 +62,10 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import GatewayContext, HostNames, ServiceContext, ServiceSettings
+from rucket.service.data.open_readers import OpenReaders
+from rucket.service.data.upload_memory import TransferMemory, UploadMemory
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.service.geo.requests.coordination import RegionCoordinator
@@ -72,9 +73,8 @@ from rucket.service.geo.requests.global_writes import GlobalWrites
 from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.notifications.origins import AttributedCommits
-from rucket.service.open_readers import OpenReaders
-from rucket.service.settings_guard import with_sealing_check
-from rucket.service.upload_memory import TransferMemory, UploadMemory
+from rucket.service.settings_checks.active_key import with_active_key
+from rucket.service.settings_checks.settings_guard import with_sealing_check
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits

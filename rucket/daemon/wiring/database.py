@@ -25,8 +25,8 @@ from rucket.store.wal.tail import LogTail
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.config.database import DatabaseSettings
     from rucket.config.settings import Settings
+    from rucket.config.tables.database import DatabaseSettings
     from rucket.database.confirmation import PositionConfirmer
     from rucket.ports.database import Database, DatabaseReader, Mark
     from rucket.ports.log import LogReader

@@ -14,13 +14,13 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from rucket.cluster.members import Members
-    from rucket.config.notifications import (
+    from rucket.config.settings import Settings
+    from rucket.config.tables.notifications import (
         AmqpTargetSettings,
         KafkaTargetSettings,
         WebhookTargetSettings,
     )
-    from rucket.config.replication import ReplicationTargetSettings
-    from rucket.config.settings import Settings
+    from rucket.config.tables.replication import ReplicationTargetSettings
     from rucket.datadir.host import Host
     from rucket.jobs.delivery.event_delivery import EventSink
     from rucket.jobs.pacing.governor import ClientLatencies

@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Task, Tasks
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
-    from rucket.store.blobs.old_device_copy import OldDeviceCopy
+    from rucket.store.blobs.evacuation.old_device_copy import OldDeviceCopy
 
 NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 

@@ -8,7 +8,7 @@ from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.system import SystemClock
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 from rucket.wire.s3.malformed_requests import render_malformed_request
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.daemon.shared_limits import shared_token_buckets
+from rucket.daemon.sharing.shared_limits import shared_token_buckets
 from rucket.observe.metrics.rate_limit_metrics import RateLimitMetrics
 from rucket.ports.index import Table
 from rucket.service.limits.rate_limiter import SharedLimits

@@ -13,7 +13,7 @@ from rucket.jobs.regions.refetch.watch import LossWatch
 from rucket.observe.metrics.refetch_metrics import RefetchMetrics
 from rucket.service.geo.refetch.fetching import VersionFetcher
 from rucket.service.geo.refetch.sources import DataSources
-from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_flags import DeviceFlag
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.daemon.siblings import SIBLINGS, Port
+from rucket.daemon.sharing.siblings import SIBLINGS, Port
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch

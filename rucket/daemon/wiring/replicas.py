@@ -33,12 +33,12 @@ from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
-from rucket.config.cluster import blob_address
+from rucket.config.tables.cluster import blob_address
+from rucket.daemon.children.stuck_readers import watch_direct_writes
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.membership.identity import identity_of
-from rucket.daemon.sibling_stores import MachineSibling
-from rucket.daemon.siblings import SIBLINGS, Port
-from rucket.daemon.stuck_readers import watch_direct_writes
+from rucket.daemon.sharing.sibling_stores import MachineSibling
+from rucket.daemon.sharing.siblings import SIBLINGS, Port
 from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import open_blocking_index
@@ -76,9 +76,9 @@ from rucket.runtime.container_limits import read_limits
 from rucket.runtime.running_time import RUNNING_TIME, RunningClock
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.peer_deletions import permit_peer_deletion
+from rucket.service.garbage.peer_deletions import permit_peer_deletion
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
 from rucket.store.space_budget import Purpose
@@ -89,9 +89,9 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Sequence
 
-    from rucket.config.cluster import ClusterSettings
     from rucket.config.settings import Settings
-    from rucket.config.storage import StorageSettings
+    from rucket.config.tables.cluster import ClusterSettings
+    from rucket.config.tables.storage import StorageSettings
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_resources import JobResources
@@ -250,7 +250,7 @@ def build_sibling_disks(settings: Settings, machine: Machine | None) -> SiblingD
     """Builds a gateway's direct access to the disks of its machine, if it should have any.
 
     The threads are never joined, because they only read and may be stuck on a disk
-    (`rucket.daemon.stuck_readers`).
+    (`rucket.daemon.children.stuck_readers`).
     """
     if machine is None or not settings.machine.direct_reads:
         return None

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.log.replicated_log import ReplicatedLog
     from rucket.cluster.log.snapshot_install import SnapshotPaths
-    from rucket.config.cluster import ClusterSettings
+    from rucket.config.tables.cluster import ClusterSettings
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.datadir.data_directory import DataDirectory
     from rucket.net.cluster.member_sockets import Address, MemberSockets

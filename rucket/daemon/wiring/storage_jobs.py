@@ -42,8 +42,8 @@ from rucket.ports.jobs import JobName
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.rows import referenced_among
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
+from rucket.store.blobs.evacuation.old_device_copy import OldDeviceCopy
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
-from rucket.store.blobs.old_device_copy import OldDeviceCopy
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.scrub_cursor_file import ScrubCursorFile
@@ -64,8 +64,8 @@ if TYPE_CHECKING:
     from rucket.model.watermark import Watermark
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
-    from rucket.store.blobs.device_blobs import DeviceBlobs
-    from rucket.store.blobs.device_flags import DeviceFlags
+    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.devices.device_flags import DeviceFlags
 
 _SECONDS_PER_DAY = 24 * 60 * 60
 _STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled

@@ -17,7 +17,7 @@ from rucket.datadir.data_directory import LOCK_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock
-from rucket.service.upgrade_gate import WAIT_S_MAX
+from rucket.service.health.upgrade_gate import WAIT_S_MAX
 from rucket.upgrade.completion import await_upgrade
 
 if TYPE_CHECKING:

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.daemon.notification_sinks import create_sink
 from rucket.daemon.wiring.audit import open_audit_sinks
 from rucket.daemon.wiring.checkpoints import CheckpointThrottle, IndexSize
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import host_of, open_blocking_index
 from rucket.daemon.wiring.job_resources import JobResources
+from rucket.daemon.wiring.notification_sinks import create_sink
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from rucket.cluster.members import Members
-    from rucket.config.notifications import (
+    from rucket.config.settings import Settings
+    from rucket.config.tables.notifications import (
         AmqpTargetSettings,
         KafkaTargetSettings,
         WebhookTargetSettings,
     )
-    from rucket.config.replication import ReplicationTargetSettings
-    from rucket.config.settings import Settings
+    from rucket.config.tables.replication import ReplicationTargetSettings
     from rucket.daemon.wiring.job_resources import CheckableIndex
     from rucket.jobs.pacing.throttle import Throttle
     from rucket.net.regions.region_client import RegionClient

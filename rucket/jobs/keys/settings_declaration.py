@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.feature_versions import SHARED_SETTINGS_VERSION
 from rucket.ports.monitoring import Severity
 from rucket.service.admin.settings_problems import settings_problems
-from rucket.service.key_evidence import KmsKeyTrial, is_sealing_key_disproved
+from rucket.service.settings_checks.key_evidence import KmsKeyTrial, is_sealing_key_disproved
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeclaredSettings
 from rucket.state.keys.shared_settings import (

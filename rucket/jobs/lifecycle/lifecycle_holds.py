@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.index import Table, read_ahead
-from rucket.service.database_holds import database_hold
+from rucket.service.garbage.database_holds import database_hold
 from rucket.service.geo.recovery.old_state import undecided_hold
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.causality import deletion_hlc

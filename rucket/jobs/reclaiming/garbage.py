@@ -1,7 +1,7 @@
 """Garbage collection, which removes garbage blobs and orphan blobs.
 
 A blob becomes garbage when its last reference is removed, and `apply` then adds it to the garbage
-list. Once no reader can need the blob (`rucket.service.open_readers`), the blob is deleted
+list. Once no reader can need the blob (`rucket.service.data.open_readers`), the blob is deleted
 and then removed from the list. If the process crashes between these steps, the deletion is simply
 repeated. A reader that has the blob open can continue, and a reader that finds the blob missing
 retries with a fresh snapshot. Deletion is irreversible, so collection stops if a listed blob does
@@ -32,7 +32,7 @@ from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.database_holds import database_hold
+from rucket.service.garbage.database_holds import database_hold
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.inspection.blob_users import BlobUserSearch
 from rucket.state.inspection.row_contents import decode_row, row_problems
@@ -121,7 +121,7 @@ class GarbageCollector:
 
     Args:
         lowest_watermark: Returns the combined watermark of the other processes, or None if there
-            is none (`rucket.service.open_readers`). This call blocks.
+            is none (`rucket.service.data.open_readers`). This call blocks.
     """
 
     def __init__(

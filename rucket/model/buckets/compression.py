@@ -32,7 +32,7 @@ class BucketCompression(Configuration, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class DefaultCompression:
-    """The choice for buckets without a document. See `rucket.config.compression`."""
+    """The choice for buckets without a document. See `rucket.config.tables.compression`."""
 
     enabled: bool = False
     compress_encrypted: bool = False

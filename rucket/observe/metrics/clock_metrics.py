@@ -8,7 +8,7 @@ _MS_PER_S = 1000
 
 
 class ClockMetrics:
-    """The metrics of `rucket.daemon.clock_watch`."""
+    """The metrics of `rucket.daemon.monitors.clock_watch`."""
 
     def __init__(self) -> None:
         self._jump = gauge(

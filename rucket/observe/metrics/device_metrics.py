@@ -136,7 +136,7 @@ class DrainMetrics:
 
 
 class DeviceDrainMetrics:
-    """Drain metrics for a single device (`rucket.store.blobs.draining`)."""
+    """Drain metrics for a single device (`rucket.store.blobs.evacuation.draining`)."""
 
     def __init__(self, metrics: DrainMetrics, device: str) -> None:
         self._blobs = metrics.blobs.labels(device)

@@ -14,14 +14,14 @@ from rucket.model.objects.encryption import (
     plain_size_bytes,
     stream_size_bytes,
 )
-from rucket.service.compressed_extents import CompressedData
+from rucket.service.data.compressed_extents import CompressedData
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.key_ring import NONCE_SIZE_BYTES, DataKey, derive
-from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
     from rucket.model.records import Extent, Stream
     from rucket.ports.disk import Buffer
-    from rucket.service.compressed_extents import Read
+    from rucket.service.data.compressed_extents import Read
 
 _STREAM_KEY_INFO: Final = b"rucket stream key v1"
 _INDEX_SIZE_BYTES: Final = 8

@@ -144,7 +144,7 @@ class KeyRing:
 
     Args:
         active: The node's first key. It wraps new data keys once all nodes agree on it
-            (`rucket.service.active_key`).
+            (`rucket.service.settings_checks.active_key`).
         previous: Older keys that are still accepted for unwrapping.
     """
 

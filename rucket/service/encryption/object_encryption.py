@@ -24,10 +24,10 @@ from rucket.model.objects.encryption import (
     streams_of,
 )
 from rucket.model.objects.part_lookup import derived
-from rucket.service.blob_span import BlobSpan
+from rucket.service.data.blob_span import BlobSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey, new_data_key
-from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from rucket.ports.key_service import KeyService
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
+    from rucket.service.data.reading import Piece
     from rucket.service.encryption.key_ring import DataKey, KeyRing
-    from rucket.service.reading import Piece
 
 _STREAM_ID_SIZE_BYTES: Final = 16
 _DATA_KEYS_MAX: Final = 1024
@@ -329,7 +329,7 @@ class ObjectEncryption:
 
 
 class ObjectOpener:
-    """Decrypts a single object. Implements `ContentOpener` from `rucket.service.reading`."""
+    """Decrypts a single object. Implements `ContentOpener` from `rucket.service.data.reading`."""
 
     __slots__ = ("_data_key", "_metadata")
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import CorruptionError
 from rucket.model.objects.encryption import TAG_SIZE_BYTES, decode_encryption_record
-from rucket.service.compressed_extents import CompressedData
+from rucket.service.data.compressed_extents import CompressedData
 from rucket.service.encryption.chunks import encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext

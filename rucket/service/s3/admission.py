@@ -19,7 +19,7 @@ import msgspec
 
 from rucket.model.errors import DeviceUnavailableError
 from rucket.service.commits import new_commit_id
-from rucket.service.reading import ByteSpan, open_content
+from rucket.service.data.reading import ByteSpan, open_content
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import discard, entity_tag, ingest
 from rucket.service.s3.stored_payload import StoredPayload

@@ -1,4 +1,4 @@
-"""Compresses a body while it is ingested. `rucket.service.compressed_extents` has the format.
+"""Compresses a body while it is ingested. `rucket.service.data.compressed_extents` has the format.
 
 A body whose sample does not compress never reaches this module's sink. Otherwise, the sink keeps
 the first frames in memory, and stores the plaintext after all unless they save space with their
@@ -24,7 +24,7 @@ from rucket.model.buckets.compression import COMPRESSION, should_compress
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.objects.encryption import hides_content
 from rucket.model.records import Compression, Extent
-from rucket.service.compressed_extents import (
+from rucket.service.data.compressed_extents import (
     FRAME_SIZE_BYTES,
     encode_trailer,
     new_compressor,

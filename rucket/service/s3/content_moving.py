@@ -15,8 +15,8 @@ from rucket import removal
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
-from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.data.blocking_work import BlockingWork
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import MoveContent

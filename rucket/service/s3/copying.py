@@ -37,8 +37,7 @@ from rucket.model.names import BlobId
 from rucket.model.objects.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.records import Checksum, Content, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
-from rucket.service.index_prefetch import prefetch
-from rucket.service.reading import (
+from rucket.service.data.reading import (
     ByteSpan,
     ContentStream,
     Piece,
@@ -46,6 +45,7 @@ from rucket.service.reading import (
     open_content,
     scan_content,
 )
+from rucket.service.index_prefetch import prefetch
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.copy_encryption import encrypt_upload, encryption_of_copy
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
@@ -67,8 +67,8 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.service.data.open_readers import LongRead
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.open_readers import LongRead
     from rucket.service.s3.ingest import Hasher, Ingested
     from rucket.service.s3.multipart import UploadName
 

@@ -10,8 +10,8 @@ for the device. A blob is finished (synced) only after its data is verified, so 
 deleted from a device that may have failed in the meantime.
 
 At most two buffers exist per request. Under memory pressure, buffers are smaller and are processed
-sequentially (`rucket.service.upload_memory`). This module is independent of HTTP and disks, and
-accepts any `Payload`.
+sequentially (`rucket.service.data.upload_memory`). This module is independent of HTTP and disks,
+and accepts any `Payload`.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from rucket.model.errors import (
 from rucket.model.names import BlobId
 from rucket.model.objects.encryption import hides_content
 from rucket.model.records import Content, Extent
-from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.data.blocking_work import BlockingWork, clean_up
+from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.service.s3.compressing import CompressingSink, compress_small
 from rucket.service.s3.versions import commit_to_bucket
-from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position
@@ -51,8 +51,8 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
     from rucket.service.context import ServiceContext
+    from rucket.service.data.upload_memory import UploadMemory
     from rucket.service.encryption.chunks import StreamSealer
-    from rucket.service.upload_memory import UploadMemory
 
 C = TypeVar("C", bound="Record")
 

@@ -36,8 +36,8 @@ from rucket.model.objects.checksums import ChecksumType
 from rucket.model.records import Content, Extent, MultipartUpload, Part, PartSummary
 from rucket.ports.index import Table, preload
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
+from rucket.service.data.reading import ByteSpan, open_content
 from rucket.service.index_prefetch import read_index
-from rucket.service.reading import ByteSpan, open_content
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
 from rucket.service.s3.objects import StoredObject, find_existing_replica, metadata_for_rules

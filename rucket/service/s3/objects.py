@@ -28,8 +28,8 @@ from rucket.model.identifiers.version_ids import format_version_id, version_id_o
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.open_readers import LongRead
-from rucket.service.reading import ByteSpan, ContentStream, Piece, open_content
+from rucket.service.data.open_readers import LongRead
+from rucket.service.data.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest

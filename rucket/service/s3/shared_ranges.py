@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
-from rucket.service.blocking_work import BlockingWork
-from rucket.service.reading import blob_spans
+from rucket.service.data.blocking_work import BlockingWork
+from rucket.service.data.reading import blob_spans
 
 if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.service.context import ServiceContext
-    from rucket.service.reading import ByteSpan
+    from rucket.service.data.reading import ByteSpan
 
 KEPT_FACTOR_MAX: Final = 1.25
 """How much data a part may keep for each of its own bytes.

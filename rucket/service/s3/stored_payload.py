@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from rucket.service.reading import ContentStream
+from rucket.service.data.reading import ContentStream
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.service.reading import Piece
+    from rucket.service.data.reading import Piece
     from rucket.service.s3.ingest import Hasher
 
 

@@ -1,9 +1,9 @@
 """Orders writes when several regions write the same key. No I/O.
 
 The last writer wins. Versions are ordered by HLC timestamp and then by version ID, whose first byte
-identifies the region (`rucket.config.geo`). A writer has *seen* a version if the writer's region
-already had that version, in which case the overwrite was intentional. Otherwise, the writes were
-concurrent, and the losing version is recorded as a conflict.
+identifies the region (`rucket.config.tables.geo`). A writer has *seen* a version if the writer's
+region already had that version, in which case the overwrite was intentional. Otherwise, the writes
+were concurrent, and the losing version is recorded as a conflict.
 """
 
 from __future__ import annotations

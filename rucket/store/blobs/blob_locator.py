@@ -15,7 +15,7 @@ from rucket.store.blobs.blob_ids import (
     blob_origin,
     coding_of,
 )
-from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_flags import DeviceFlag
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.slot_disks import SlotDisks
 
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.device_space import DeviceSpace
-    from rucket.store.blobs.device_table import DeviceTable
+    from rucket.store.blobs.devices.device_space import DeviceSpace
+    from rucket.store.blobs.devices.device_table import DeviceTable
 
 _LOCATIONS_MAX: Final = 16 * 1024
 

@@ -43,11 +43,16 @@ from rucket.store.blobs.blob_ids import (
     packed_runs,
 )
 from rucket.store.blobs.blob_locator import BlobLocator
-from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
-from rucket.store.blobs.device_flags import DeviceFlag
-from rucket.store.blobs.device_space import DeviceSpace
-from rucket.store.blobs.device_table import DeviceTable, WaitRecorder, ignore_wait
-from rucket.store.blobs.device_writers import DeviceWriter, ReplicaWriter, SlotWriter, no_free_disk
+from rucket.store.blobs.devices.device_blobs import BufferedReplica, read_bulk
+from rucket.store.blobs.devices.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_space import DeviceSpace
+from rucket.store.blobs.devices.device_table import DeviceTable, WaitRecorder, ignore_wait
+from rucket.store.blobs.devices.device_writers import (
+    DeviceWriter,
+    ReplicaWriter,
+    SlotWriter,
+    no_free_disk,
+)
 from rucket.store.blobs.failover_readers import UNREADABLE, FailoverReader, FragmentFailoverReader
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.node_listing import NodeListing
@@ -63,8 +68,8 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer, Disk
     from rucket.ports.random import Random
-    from rucket.store.blobs.blob_device import AdoptingBlobs, BlobDevice
-    from rucket.store.blobs.device_flags import DeviceFlags
+    from rucket.store.blobs.devices.blob_device import AdoptingBlobs, BlobDevice
+    from rucket.store.blobs.devices.device_flags import DeviceFlags
     from rucket.store.blobs.placement import ReportedClasses
 
 T = TypeVar("T")

@@ -9,15 +9,15 @@ from rucket.model.errors import (
     DeviceError,
 )
 from rucket.model.identifiers.slot_ids import blob_of
-from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_flags import DeviceFlag
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ahead
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.blob_device import BlobDevice
-    from rucket.store.blobs.device_table import DeviceTable
+    from rucket.store.blobs.devices.blob_device import BlobDevice
+    from rucket.store.blobs.devices.device_table import DeviceTable
     from rucket.store.blobs.listing import ListedBlob
 
 T = TypeVar("T")

@@ -28,8 +28,8 @@ from rucket.model.errors import (
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
-from rucket.store.blobs.draining import source_errors_as_corruption, source_reader
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.evacuation.draining import source_errors_as_corruption, source_reader
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.small_documents import list_directory_or_empty, rewrite_file
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.blobs import BlobSource
     from rucket.ports.disk import Disk
-    from rucket.store.blobs.device_blobs import DeviceBlobs
+    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 

@@ -45,7 +45,7 @@ from rucket.model.names import BlobId
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.duplex import UPGRADE, UPGRADE_TO_BULK, BulkHandler, ServingHandler
 from rucket.ports.spans import NO_SPAN
-from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.data.blocking_work import BlockingWork, clean_up
 from rucket.wire.internode.replica_server import BLOB_SIZE_BYTES_MAX
 
 if TYPE_CHECKING:

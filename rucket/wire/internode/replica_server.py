@@ -65,7 +65,7 @@ from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.cluster import NodeReport
 from rucket.ports.replicas import BlobHead, DiskUsage
 from rucket.ports.tasks import for_each_concurrently
-from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.data.blocking_work import BlockingWork, clean_up
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence

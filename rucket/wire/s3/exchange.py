@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
+    from rucket.service.data.upload_memory import MemoryCharge
     from rucket.service.limits.request_meter import RequestMeter
     from rucket.service.overload.admission_queue import Ticket
-    from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 

@@ -20,7 +20,7 @@ from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, OperationNotImplemented, S3Error
 from rucket.model.names import check_object_key
 from rucket.ports.tasks import for_each_concurrently
-from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
+from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.wire.s3.objects.tar_archive import receive_archive
 from rucket.wire.s3.operations.put_object import check_put, put_object
 from rucket.wire.s3.protocol.body import NoBody
@@ -30,8 +30,8 @@ from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 
 if TYPE_CHECKING:
-    from rucket.service.checksum_hashers import Hasher
     from rucket.service.context import ServiceContext
+    from rucket.service.data.checksum_hashers import Hasher
     from rucket.wire.s3.objects.tar_archive import Entry
     from rucket.wire.s3.protocol.operation import S3Request
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from rucket.model import errors
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.service.settings_guard import WrongSealingKeyError
+from rucket.service.settings_checks.settings_guard import WrongSealingKeyError
 
 _TRANSIENT_MESSAGES: Final[dict[type[errors.OperatingError], str]] = {
     errors.StorageFullError: "There is not enough free space to store this data. Reads still work.",

@@ -40,7 +40,7 @@ from rucket.service.bucket_replication.targets import (
     TargetUnavailableError,
     TargetVersion,
 )
-from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.data.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import open_object
 from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.versions.object_lock import is_stricter

@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from rucket.backup.cluster_backup import back_up_cluster, open_target
-from rucket.daemon.index_repair import IndexRepair
+from rucket.daemon.repair.index_repair import IndexRepair
 from rucket.daemon.wiring.storage_jobs import build_scrubber
 from rucket.database.reads.remote_reader import RemoteSnapshot
 from rucket.database.reads.split_reader import SplitIndexReader

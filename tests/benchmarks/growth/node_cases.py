@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.backup.cluster_backup import back_up_cluster, open_target
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
-from rucket.daemon.index_repair import IndexRepair
+from rucket.daemon.repair.index_repair import IndexRepair
 from rucket.daemon.wiring.job_ports import JobPorts
 from rucket.daemon.wiring.storage_jobs import build_compactions, build_scrubber
 from rucket.disk.os_disk import OsDisk

@@ -12,7 +12,7 @@ from rucket.ports.jobs import JobName
 from rucket.service.geo.progress import full_sync
 from rucket.state.inspection import blob_users
 from rucket.store.backups import creation
-from rucket.store.blobs import draining
+from rucket.store.blobs.evacuation import draining
 from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.benchmarks.growth.cases import CASES, COST_FACTOR_MAX, FACTOR, cost_of
 from tests.benchmarks.growth.meter import operations

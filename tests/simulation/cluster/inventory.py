@@ -14,7 +14,7 @@ from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import coding_of, packed_id_prefix
-from rucket.store.blobs.file_blobs import FileBlobReader
+from rucket.store.blobs.files.file_blobs import FileBlobReader
 from rucket.store.blobs.mirrors.mirror_format import ABANDONED
 from rucket.store.blobs.mirrors.mirror_records import is_intact, read_record, walk_mirror
 from rucket.store.blobs.mirrors.mirrored_blobs import locate

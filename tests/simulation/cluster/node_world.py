@@ -21,8 +21,8 @@ from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
 from rucket.cluster.placement import FragmentsPer
-from rucket.daemon.device_monitor import member_of, start_device_monitor
 from rucket.daemon.membership.cluster_nodes import follow_nodes, read_cluster
+from rucket.daemon.monitors.device_monitor import member_of, start_device_monitor
 from rucket.daemon.wiring.build import build_watermark_reader
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.replicas import total_disk_usage
@@ -32,7 +32,7 @@ from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.model.errors import StorageFullError
 from rucket.net.commits.commit_server import CommitServer
 from rucket.observe.metrics.repair_metrics import RepairMetrics
-from rucket.service.upload_memory import TransferMemory
+from rucket.service.data.upload_memory import TransferMemory
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointLogRetention
 from rucket.store.index.change_tracking import ChangeTrackingIndex

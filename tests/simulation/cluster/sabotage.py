@@ -23,12 +23,12 @@ from rucket.daemon.membership import failure_detection
 from rucket.jobs.reclaiming import garbage
 from rucket.model.errors import DeviceError
 from rucket.net.commits import remote_commits
-from rucket.service.gc_watermark import StallDetector
+from rucket.service.garbage.gc_watermark import StallDetector
 from rucket.service.s3 import objects
 from rucket.state.commands import PutObject
-from rucket.store.blobs import file_blobs
 from rucket.store.blobs.blob_locator import BlobLocator
-from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.files import file_blobs
 from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.store.blobs.slot_disks import SlotDisks

@@ -40,7 +40,7 @@ from rucket.cluster.log import (
 from rucket.cluster.log.consensus_state import RestartRequiredError
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings
 from rucket.model.errors import DataDirectoryError, LogFailedError, OperatingError, StorageFullError

@@ -6,7 +6,7 @@ from functools import partial
 
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.log.history_reader import read_log_for_peers
-from rucket.config.database import DatabaseSettings
+from rucket.config.tables.database import DatabaseSettings
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.database.binding import join_database, read_binding, write_binding
 from rucket.database.confirmation import PositionConfirmer

@@ -1,6 +1,6 @@
 """What the nodes of a machine achieve with the disks that their supervisor gives them."""
 
-from rucket.daemon.handshake import READY
+from rucket.daemon.children.handshake import READY
 from rucket.ports.machine import NodeProgress
 
 

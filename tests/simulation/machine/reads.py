@@ -5,8 +5,8 @@ from contextlib import nullcontext
 from random import Random
 from types import SimpleNamespace
 
-from rucket.daemon.machine_board import BoardLink
-from rucket.service import minority_reads
+from rucket.daemon.sharing.machine_board import BoardLink
+from rucket.service.health import minority_reads
 
 
 class Reads:

@@ -6,7 +6,7 @@ import pytest
 
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.rebuilding import Rebuilding
-from rucket.daemon.machine_board import AppliedPositions, MachineBoard
+from rucket.daemon.sharing.machine_board import AppliedPositions, MachineBoard
 from tests.simulation.machine.run import MachineFailedError, run_seed
 
 _SEEDS = range(25)

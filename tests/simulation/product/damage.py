@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from rucket.store.blobs.device_preparation import read_registry, record_forgotten
+from rucket.store.blobs.devices.device_preparation import read_registry, record_forgotten
 from tests.simulation.product import claims
 from tests.simulation.product.disks import stored_blobs
 from tests.simulation.product.plan import LOCK_BUCKETS, Feature

@@ -13,8 +13,8 @@ from rucket.jobs.regions import handshakes
 from rucket.model import layout
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
-from rucket.service import reading
-from rucket.service.open_readers import OpenReaders
+from rucket.service.data import reading
+from rucket.service.data.open_readers import OpenReaders
 from rucket.store.small_documents import read_small_file
 from tests.simulation import world
 from tests.simulation.consensus.cluster import replaced

@@ -17,13 +17,13 @@ from rucket.jobs.runner import StepResult
 from rucket.model.messages.region_messages import SentVersion
 from rucket.model.watermark import Watermark
 from rucket.service.admin import master_keys
+from rucket.service.data.open_readers import OpenReaders
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery import key_histories, old_state
 from rucket.service.geo.recovery.catch_up import CatchUp, Confirmation
 from rucket.service.geo.sending import outgoing, piece_sending, send_order
 from rucket.service.identity import user_administration, users
-from rucket.service.open_readers import OpenReaders
 from rucket.state.commands import MergeBucket
 from rucket.state.grants import ordering
 from rucket.state.keys.master_keys import KeyState

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
-from rucket.daemon.clock_watch import ClockWatch, start_guard, trusted_time_file
+from rucket.daemon.monitors.clock_watch import ClockWatch, start_guard, trusted_time_file
 from rucket.daemon.wiring.checkpoints import metadata_space
 from rucket.database.history import RolledBackError
 from rucket.runtime.guarded_clock import GuardedClock
@@ -171,7 +171,7 @@ class SingleServer(_RegionServer, World):
         return self._guarded_clock
 
     def _job_ports(self, process):
-        """Also starts the clock watch, as `rucket.daemon.maintenance` does."""
+        """Also starts the clock watch, as `rucket.daemon.roles.maintenance` does."""
         ports, clock = super()._job_ports(process), self._guarded_clock
         context, resources = ports.context, ports.resources
         regions = list(resources.connect_regions().values())

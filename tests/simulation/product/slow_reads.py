@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from rucket.ports.index import Table
-from rucket.service import reading
+from rucket.service.data import reading
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.product import region as regions
 from tests.simulation.product.plan import PLAIN

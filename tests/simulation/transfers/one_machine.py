@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from rucket.cluster.fragments.sibling_disks import SiblingDisks
 from rucket.cluster.fragments.streams import FragmentStreams
-from rucket.daemon.machine_board import BoardLink, MachineBoard
+from rucket.daemon.sharing.machine_board import BoardLink, MachineBoard
 from rucket.ports.machine import DiskStatus, MachineDisk, MachineView, SharedDevice
 from tests.simulator.process import SimulatedTasks
 

@@ -23,9 +23,9 @@ from rucket.model.messages.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
 from rucket.ports.blob_streams import BlobRange
 from rucket.ports.tasks import for_each_concurrently
-from rucket.service.blob_span import BlobSpan
-from rucket.service.streamed_spans import StreamedSpans
-from rucket.service.upload_memory import TransferMemory
+from rucket.service.data.blob_span import BlobSpan
+from rucket.service.data.streamed_spans import StreamedSpans
+from rucket.service.data.upload_memory import TransferMemory
 from rucket.wire.internode import link_server
 from tests.simulation.transfers.limits import PAGE_BYTES, STRIPE_BYTES, TRANSFER_LIMITS
 from tests.simulation.transfers.one_machine import OneMachine

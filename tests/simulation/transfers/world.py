@@ -15,7 +15,7 @@ from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.members import Members, holders_of
 from rucket.model.errors import CorruptionError
 from rucket.model.records import ClusterNode
-from rucket.service.upload_memory import TransferMemory, UploadMemory
+from rucket.service.data.upload_memory import TransferMemory, UploadMemory
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.wire.internode.link_server import LinkService
 from tests.simulator.links import InlineLink, ScheduledLink

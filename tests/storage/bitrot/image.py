@@ -39,7 +39,7 @@ from rucket.state.commands import (
     PutUser,
 )
 from rucket.state.rows import applied_position
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 from rucket.store.store import Store

@@ -16,8 +16,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.service.identity.sealed_secrets import SecretSealer
 from rucket.state.rows import find_access_key
-from rucket.store.blobs.blob_file_inspection import inspect_blob
-from rucket.store.blobs.file_blobs import FileBlobReader, FileBlobs
+from rucket.store.blobs.files.blob_file_inspection import inspect_blob
+from rucket.store.blobs.files.file_blobs import FileBlobReader, FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.scrub_cursor_file import SCRUB_CURSOR
 from rucket.store.wal.frame import BLOCK_SIZE_BYTES, decode_segment_header

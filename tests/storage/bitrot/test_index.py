@@ -17,7 +17,7 @@ from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatEr
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.state.inspection.row_contents import decode_row
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from tests.storage.bitrot.image import Image, RowKey, Stored, flipped
 from tests.storage.bitrot.places import flips, some_of

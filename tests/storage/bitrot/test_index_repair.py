@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.index_repair import IndexRepair, RepairState
+from rucket.daemon.repair.index_repair import IndexRepair, RepairState
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
@@ -18,7 +18,7 @@ from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.scrub_cursor_file import ScrubCursorFile

@@ -16,7 +16,7 @@ from rucket.backup import restore as restoring
 from rucket.backup.key_wrapping import NO_SECRETS, OperatorSecrets
 from rucket.backup.node_files import write_small_files
 from rucket.backup.restore import is_backup, verify_backup
-from rucket.config.storage import DeviceSettings, StorageSettings
+from rucket.config.tables.storage import DeviceSettings, StorageSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import GcLock
 from rucket.devices.node_devices import prepare_node_devices

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config import minio, minio_cluster
-from rucket.config.discovery import parse_source
-from rucket.config.minio import MinioCommand, has_only_minio_credentials, translate
+from rucket.config.from_minio import minio, minio_cluster
+from rucket.config.from_minio.minio import MinioCommand, has_only_minio_credentials, translate
+from rucket.config.tables.discovery import parse_source
 from rucket.daemon.membership.discovery import build_finder
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
 from rucket.datadir.member_registry import MemberRegistry
@@ -19,7 +19,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.net.cluster import host_members
 from rucket.net.cluster.member_identity import derive_secret
-from rucket.store.blobs.device_records import DEVICE_OWNER, OwnerRecord
+from rucket.store.blobs.devices.device_records import DEVICE_OWNER, OwnerRecord
 from tests.support.paths import REPOSITORY
 
 if TYPE_CHECKING:

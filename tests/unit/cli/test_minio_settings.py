@@ -7,9 +7,14 @@ from pathlib import Path
 import pytest
 
 from rucket.cli.main import translate_minio_arguments
-from rucket.config.minio import MinioCommand, Translation, has_only_minio_credentials, translate
+from rucket.config.from_minio.minio import (
+    MinioCommand,
+    Translation,
+    has_only_minio_credentials,
+    translate,
+)
 from rucket.config.sources import load_settings
-from rucket.daemon.start_checks import check_machine
+from rucket.daemon.startup.start_checks import check_machine
 from rucket.daemon.wiring.monitoring import build_metric_sources
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.observe.metrics.redundancy_metrics import RedundancyMetrics
@@ -86,7 +91,7 @@ def test_the_images_default_variables_apply_only_if_their_files_exist(
 ) -> None:
     secrets = tmp_path / "secrets"
     secrets.mkdir()
-    monkeypatch.setattr("rucket.config.minio._SECRETS_DIRECTORY", secrets)
+    monkeypatch.setattr("rucket.config.from_minio.minio._SECRETS_DIRECTORY", secrets)
     image = {
         "MINIO_ROOT_USER_FILE": "access_key",
         "MINIO_ROOT_PASSWORD_FILE": "secret_key",

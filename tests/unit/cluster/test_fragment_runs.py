@@ -12,7 +12,7 @@ from rucket.cluster.erasure import Coder, Profile
 from rucket.cluster.fragment_runs import RunEncoder
 from rucket.model.encoding import raw_buffers
 from rucket.model.encoding.raw_buffers import PAGE_SIZE_BYTES, address_of
-from rucket.service.upload_memory import TransferMemory, UploadMemory
+from rucket.service.data.upload_memory import TransferMemory, UploadMemory
 
 MIB = 1024 * 1024
 

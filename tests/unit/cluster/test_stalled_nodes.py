@@ -16,8 +16,8 @@ from rucket.model.records import ClusterNode
 from rucket.model.watermark import Watermark
 from rucket.ports.log import LogEntry
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.gc_watermark import publish_watermark_periodically
-from rucket.service.open_readers import OpenReaders
+from rucket.service.data.open_readers import OpenReaders
+from rucket.service.garbage.gc_watermark import publish_watermark_periodically
 from rucket.service.s3.ingest import applied_hlc
 from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
 from rucket.state.rows import applied_position

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from rucket.config.cluster import ClusterSettings
-from rucket.config.discovery import DnsSource, Ec2Source, parse_source
 from rucket.config.settings import Settings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.discovery import DnsSource, Ec2Source, parse_source
 
 PEERS = ("a=10.0.0.1:9002", "b=10.0.0.2:9002", "c=[fd00::3]:9002")
 DNS = "dns:_rucket._tcp.store.test"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.minio import MinioCommand, expand_directories, translate
+from rucket.config.from_minio.minio import MinioCommand, expand_directories, translate
 from rucket.config.sources import load_settings
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import prepare_node_devices

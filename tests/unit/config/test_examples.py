@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from rucket.config.minio import MinioCommand, translate
+from rucket.config.from_minio.minio import MinioCommand, translate
 from rucket.config.sources import load_settings
 from tests.support.paths import REPOSITORY
 

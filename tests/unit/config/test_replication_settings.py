@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from rucket.config.replication import ReplicationSettings
+from rucket.config.tables.replication import ReplicationSettings
 
 _GOOD = {
     "name": "backup",

@@ -3,11 +3,11 @@
 import pytest
 from pydantic import ValidationError
 
-from rucket.config.minio import MinioCommand, translate
+from rucket.config.from_minio.minio import MinioCommand, translate
 from rucket.config.root_key import machine_secret
 from rucket.config.settings import Settings
 from rucket.config.sources import load_settings
-from rucket.daemon.root_key import check_root_key, prepare_root_key
+from rucket.daemon.startup.root_key import check_root_key, prepare_root_key
 from rucket.datadir.machine_records import (
     DiskRecord,
     KnownDisk,

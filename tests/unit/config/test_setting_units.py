@@ -8,7 +8,7 @@ import pytest
 from pydantic import BaseModel
 
 from rucket.config.settings import Settings
-from rucket.config.storage import ScrubSettings, SyncSettings, WalSettings
+from rucket.config.tables.storage import ScrubSettings, SyncSettings, WalSettings
 from rucket.validation.units import parse_quantity, unit_of
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from rucket.config.settings import Settings
-from rucket.daemon.child import NotifyReady, StopSignal
+from rucket.daemon.children.child import NotifyReady, StopSignal
 from rucket.model.errors import ConfigurationError, CorruptionError, StorageFullError
 from rucket.observe.log import process_name
 from rucket.runtime.asyncio_tasks import AsyncioTasks

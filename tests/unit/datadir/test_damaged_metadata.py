@@ -8,7 +8,7 @@ import pytest
 
 from rucket.cluster.consensus.messages import Handshake
 from rucket.cluster.log.consensus_state import ConsensusState
-from rucket.daemon.metadata_recovery import intact_voters
+from rucket.daemon.repair.metadata_recovery import intact_voters
 from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
     classify_metadata_damage,

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.minio import MinioCommand, translate
+from rucket.config.from_minio.minio import MinioCommand, translate
 from rucket.config.sources import load_settings
-from rucket.daemon.start_checks import check_data
+from rucket.daemon.startup.start_checks import check_data
 from rucket.datadir import declared_mounts, empty_mount_points
 from rucket.datadir.empty_mount_points import refuse_empty_mount_points
 from rucket.devices.node_devices import prepare_node_devices

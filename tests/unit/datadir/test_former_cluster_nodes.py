@@ -11,7 +11,7 @@ from rucket.backup.node_backup import back_up, backup_blob_store, copy_blob
 from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.config.settings import Settings
-from rucket.daemon.start_checks import check_data
+from rucket.daemon.startup.start_checks import check_data
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ClusterRequiredError, CorruptionError, DataDirectoryError

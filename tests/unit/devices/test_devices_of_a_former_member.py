@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.storage import StorageSettings
+from rucket.config.tables.storage import StorageSettings
 from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.storage import StorageSettings
+from rucket.config.tables.storage import StorageSettings
 from rucket.devices.node_devices import (
     DeviceDrainer,
     find_drained,

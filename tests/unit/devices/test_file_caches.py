@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from rucket.config.storage import PackedSettings
+from rucket.config.tables.storage import PackedSettings
 from rucket.devices.file_caches import open_segments_max
 from rucket.devices.node_devices import open_device
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.storage import StorageSettings
+from rucket.config.tables.storage import StorageSettings
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.devices import recovery
 from rucket.devices.administration import DeviceAdministration
@@ -19,8 +19,8 @@ from rucket.model.errors import (
     DeviceUnavailableError,
     InvalidRequest,
 )
-from rucket.store.blobs import device_preparation
 from rucket.store.blobs.blob_ids import new_file_blob_id
+from rucket.store.blobs.devices import device_preparation
 
 
 class Node:

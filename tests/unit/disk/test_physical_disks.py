@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.storage import StorageSettings
+from rucket.config.tables.storage import StorageSettings
 from rucket.devices.node_devices import device_disks
 from rucket.disk.physical_disks import DiskTopology, disk_keys, merge_shared
 

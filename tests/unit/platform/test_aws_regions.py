@@ -6,8 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from rucket.config.cluster import ClusterSettings
-from rucket.config.geo import GeoSettings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.geo import GeoSettings
 from tests.support.paths import REPOSITORY
 from tests.unit.platform import aws_schema
 from tests.unit.platform.aws_network import AwsNetwork, Interface

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.config.settings import Settings
-from rucket.daemon.preflight import OPEN_FILES_OVERHEAD
-from rucket.daemon.shutdown import KILL_WAIT_S
+from rucket.daemon.startup.preflight import OPEN_FILES_OVERHEAD
+from rucket.daemon.supervising.shutdown import KILL_WAIT_S
 from tests.support.paths import REPOSITORY
 
 if TYPE_CHECKING:

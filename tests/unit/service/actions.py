@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.data.reading import ByteSpan, ContentStream
 from rucket.service.s3 import objects
 from rucket.service.s3.new_objects import ObjectDescription, metadata_of
 from rucket.service.s3.objects import OpenObject, StoredObject, open_object

@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.model.errors import OperatingError
-from rucket.service.health_checks import CHECK_INTERVAL_S, CapacityHealth
+from rucket.service.health.health_checks import CHECK_INTERVAL_S, CapacityHealth
 from tests.simulator.single_process import Run
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from rucket.model.errors import CommitUnknownError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service import health_checks
-from rucket.service.health_checks import WAIT_S_MAX, QuorumHealth
+from rucket.service.health import health_checks
+from rucket.service.health.health_checks import WAIT_S_MAX, QuorumHealth
 from tests.unit.cluster_fakes import FakeCluster
 from tests.unit.fakes import FakeClock
 

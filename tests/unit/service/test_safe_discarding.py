@@ -16,8 +16,8 @@ from rucket.model.errors import (
 )
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
+from rucket.service.garbage.peer_deletions import permit_peer_deletion
 from rucket.service.geo.requests.region_commits import RegionCommits
-from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.service.s3.ingest import commit_new_blobs, discard, store_small_blob
 from rucket.state.commands import DeleteObject, PutObject
 from tests.unit.service.world import World

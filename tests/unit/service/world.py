@@ -9,8 +9,8 @@ from rucket.model.errors import NoSuchKey
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.log import LogEntry
 from rucket.service.context import GatewayContext, ServiceSettings
+from rucket.service.data.reading import ByteSpan, ContentStream
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import OpenObject, open_object
 from rucket.state.apply import apply_entries
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION

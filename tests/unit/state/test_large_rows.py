@@ -10,9 +10,9 @@ from rucket.model.algorithms.weighted_cache import WeightedCache
 from rucket.model.objects.encryption import stream_size_bytes
 from rucket.model.objects.part_lookup import find_part
 from rucket.model.records import Content, Extent, ObjectMetadata, PartSummary
+from rucket.service.data.reading import ByteSpan, blob_spans
 from rucket.service.encryption.key_ring import new_data_key
 from rucket.service.encryption.object_encryption import ObjectOpener
-from rucket.service.reading import ByteSpan, blob_spans
 from rucket.state.rows import CONTENT, OBJECT, decode_version
 from tests.unit.fakes import FakeRandom
 

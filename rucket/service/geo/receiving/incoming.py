@@ -42,6 +42,7 @@ from rucket.model.setting_requests import DependencyQuery
 from rucket.ports.index import Table, read_ahead
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.membership.closing import PeerReport, check_report
 from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
@@ -60,7 +61,6 @@ from rucket.service.geo.receiving.renames import (
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
-from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.state.buckets.incarnations import newest_incarnation_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (

@@ -10,7 +10,7 @@ from rucket.model.identifiers.imported_ids import is_imported
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.objects.encryption import has_md5_etag, hides_content
 from rucket.model.records import REPLICA
-from rucket.service.checksum_hashers import new_hasher
+from rucket.service.data.checksum_hashers import new_hasher
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

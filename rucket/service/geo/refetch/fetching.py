@@ -29,8 +29,8 @@ from rucket.model.messages.refetch_messages import DataRead
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.ports.index import Table
-from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import new_commit_id
+from rucket.service.data.blocking_work import BlockingWork
 from rucket.service.geo.refetch.digests import VersionDigests
 from rucket.service.geo.refetch.recompression import DoesNotFitError, Recompression
 from rucket.service.geo.refetch.sources import DataUnavailableError
@@ -56,10 +56,10 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobWriter
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.service.data.reading import ByteSpan
     from rucket.service.geo.refetch.notes import LostVersion
     from rucket.service.geo.refetch.sources import DataSources
     from rucket.service.geo.refetch.stored_versions import Piece
-    from rucket.service.reading import ByteSpan
 
 UNCOMMITTED_S_MAX: Final = 30 * 60.0
 """How long new blobs may wait for the verification of the whole version.

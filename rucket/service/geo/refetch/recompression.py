@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.compressed_extents import new_compressor
+from rucket.service.data.compressed_extents import new_compressor
 from rucket.service.s3.compressing import ExtentWriter, FrameSplitter, frame_size_bytes
 
 if TYPE_CHECKING:

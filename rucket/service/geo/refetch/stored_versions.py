@@ -24,12 +24,12 @@ from rucket.model.objects.encryption import (
     stream_size_bytes,
     streams_of,
 )
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 from rucket.service.geo.original_bytes import read_plaintext
 from rucket.service.geo.refetch.digests import VersionDigests
 from rucket.service.geo.refetch.recompression import Recompression
-from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
 from rucket.service.geo.membership.joining import current_closure, find_closure
-from rucket.service.settings_guard import guard_of
+from rucket.service.settings_checks.settings_guard import guard_of
 from rucket.state.regions.serving import CLOSURE, Reason
 
 if TYPE_CHECKING:

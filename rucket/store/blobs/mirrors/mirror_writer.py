@@ -18,8 +18,8 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import DeviceError, OperatingError
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, blob_origin
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.mirrors.mirror_format import (
     ABANDONED,
     PREFIX_SIZE_BYTES,

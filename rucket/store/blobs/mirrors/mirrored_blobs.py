@@ -16,13 +16,13 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     PackedOrigin,
     blob_origin,
     group_of_token,
 )
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.mirrors.directory import MirrorDirectory
 from rucket.store.blobs.mirrors.mirror_format import (
     PREFIX_SIZE_BYTES,

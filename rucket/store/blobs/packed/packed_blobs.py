@@ -21,7 +21,6 @@ from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError, UnknownFormatError
 from rucket.ports.blobs import BlobWriter
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     SEGMENT_ID_SIZE_BYTES,
@@ -32,6 +31,7 @@ from rucket.store.blobs.blob_ids import (
     packed_blob_id,
     packed_id_prefix,
 )
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.listing import Pager
 from rucket.store.blobs.packed.directory import PackedDirectory
 from rucket.store.blobs.packed.packed_reader import DeletedError, PackedBlobReader
@@ -384,8 +384,8 @@ class PackedBlobs:
     def salvage(self, blob_id: BlobId) -> bytes:
         """Returns a packed blob in the format of a blob file, even if its data is damaged.
 
-        See `rucket.store.blobs.blob_file_format`. If the record header is unreadable, returns the
-        raw bytes between the neighbouring records.
+        See `rucket.store.blobs.files.blob_file_format`. If the record header is unreadable, returns
+        the raw bytes between the neighbouring records.
 
         Raises:
             FileNotFoundError: The blob does not exist.

@@ -22,13 +22,13 @@ from rucket.model.errors import (
     PreconditionFailed,
 )
 from rucket.model.objects.checksums import ChecksumAlgorithm
-from rucket.service.checksum_hashers import new_hasher
+from rucket.service.data.checksum_hashers import new_hasher
 from rucket.wire.s3.protocol.checksums import check_digest, parse_declared_checksum
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.checksum_hashers import Hasher
+    from rucket.service.data.checksum_hashers import Hasher
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum
     from rucket.wire.s3.protocol.operation import Body
 

@@ -20,7 +20,7 @@ import msgspec
 from rucket.model.errors import InvalidPartNumber, InvalidRequest, PreconditionFailed, S3Error
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.objects.part_lookup import find_part
-from rucket.service.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.service.s3.objects import modified_ms
 from rucket.wire.http.headers import response_overrides
 from rucket.wire.http.timestamps import format_exact_iso8601, format_http_date, parse_http_date

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
     from rucket.ports.disk import Buffer
-    from rucket.service.checksum_hashers import Hasher
     from rucket.service.context import ServiceContext
-    from rucket.service.upload_memory import MemoryCharge
+    from rucket.service.data.checksum_hashers import Hasher
+    from rucket.service.data.upload_memory import MemoryCharge
     from rucket.wire.s3.protocol.operation import Body
 
 ENTRIES_MAX: Final = 50_000

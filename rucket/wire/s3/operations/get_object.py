@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.reading import ContentStream
+from rucket.service.data.reading import ContentStream
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.objects import open_object
 from rucket.service.s3.versions import accessible_metadata, accessible_object

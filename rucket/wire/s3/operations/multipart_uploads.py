@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument, NoSuchUpload
 from rucket.model.hlc import physical_ms_of
-from rucket.service.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.service.s3 import upload_listing
 from rucket.service.s3.copying import PartPlan, copy_part
 from rucket.service.s3.multipart import (

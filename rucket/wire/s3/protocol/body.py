@@ -29,8 +29,8 @@ from rucket.model.errors import (
     XAmzContentSHA256Mismatch,
 )
 from rucket.model.objects.checksums import ChecksumAlgorithm
-from rucket.service.checksum_hashers import Hasher, new_hasher
-from rucket.service.upload_memory import MemoryCharge, UploadMemory
+from rucket.service.data.checksum_hashers import Hasher, new_hasher
+from rucket.service.data.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.http.headers import parse_content_length, parse_content_md5, parse_number
 from rucket.wire.s3.protocol.checksums import (
     DEFAULT_ALGORITHM,

@@ -32,7 +32,7 @@ import msgspec
 from rucket.model.errors import BadDigest, InvalidRequest
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum
-from rucket.service.checksum_hashers import new_hasher
+from rucket.service.data.checksum_hashers import new_hasher
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
-    from rucket.service.checksum_hashers import Hasher
     from rucket.service.context import ServiceContext
+    from rucket.service.data.checksum_hashers import Hasher
+    from rucket.service.data.upload_memory import MemoryCharge
     from rucket.service.limits.request_meter import RequestMeter
-    from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum
     from rucket.wire.s3.protocol.put_guard import PutGuard

@@ -33,7 +33,7 @@ from rucket.model.objects.encryption import SSE_C, SSE_KMS, decode_encryption_re
 from rucket.service.encryption.key_ring import KEY_SIZE_BYTES, KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
 from rucket.service.identity.users import derived_account_id
-from rucket.service.settings_guard import require_kms_key
+from rucket.service.settings_checks.settings_guard import require_kms_key
 from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.xml.reader import read_server_side_encryption_configuration
 

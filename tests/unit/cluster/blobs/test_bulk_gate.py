@@ -20,7 +20,7 @@ from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.isa_l import CauchyCode
 from rucket.net.cluster import link_client, peer_liveness
 from rucket.net.cluster.bulk_records import RecordReader
-from rucket.store.blobs.file_blobs import FileBlobWriter
+from rucket.store.blobs.files.file_blobs import FileBlobWriter
 from rucket.wire.internode import link_server
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write

@@ -16,8 +16,8 @@ from rucket.model.messages.node_space import AMPLE_BYTES, advertised_bytes
 from rucket.net.cluster import peer_liveness
 from rucket.ports.cluster import NodeReport
 from rucket.runtime.system import SystemClock
-from rucket.store.blobs import device_space
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.devices import device_space
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write
 

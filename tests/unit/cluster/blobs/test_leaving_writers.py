@@ -9,7 +9,7 @@ from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.members import LEAVING_GRACE_S, Members
 from rucket.model.errors import WriteQuorumError
 from rucket.model.records import ClusterNode, NodeState
-from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_flags import DeviceFlag
 from tests.unit.cluster.loopback_cluster import running_cluster, write
 
 MIB = 1024 * 1024

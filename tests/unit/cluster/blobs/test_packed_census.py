@@ -21,7 +21,7 @@ from rucket.ports.cluster import NodeReport
 from rucket.service.admin.node_safety import Check, is_at_risk
 from rucket.service.admin.redundancy_survey import survey_for_stop
 from rucket.state.commands import ChangeClusterNode
-from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.devices.device_flags import DeviceFlag
 from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import running_cluster

@@ -19,7 +19,7 @@ from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.reading import ByteSpan, open_content
+from rucket.service.data.reading import ByteSpan, open_content
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, members_of, running_cluster, write
 

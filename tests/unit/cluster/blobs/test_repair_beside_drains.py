@@ -8,7 +8,7 @@ from rucket import removal
 from rucket.cluster.blobs import surplus_removal
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.model.identifiers.slot_ids import slot_ids
-from rucket.store.blobs.draining import copy_blob
+from rucket.store.blobs.evacuation.draining import copy_blob
 from rucket.store.blobs.failover_readers import UNREADABLE
 from tests.unit.cluster.blobs.damaged_holder import (
     DATA,

@@ -18,7 +18,7 @@ from rucket.net.cluster.link_client import SYNC_TIMEOUT_S
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id
-from rucket.store.blobs.file_blobs import FileBlobWriter
+from rucket.store.blobs.files.file_blobs import FileBlobWriter
 from rucket.store.blobs.packed.packed_blobs import PackedBlobWriter
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import (

@@ -13,8 +13,8 @@ from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.model.jobs.scrub_cursor import ScrubCursor
 from rucket.ports.replicas import DiskUsage
 from rucket.store.blobs.blob_ids import coding_of
-from rucket.store.blobs.device_flags import DeviceFlag
-from rucket.store.blobs.file_blobs import FileBlobWriter
+from rucket.store.blobs.devices.device_flags import DeviceFlag
+from rucket.store.blobs.files.file_blobs import FileBlobWriter
 from tests.support.polling import wait_until
 from tests.unit.cluster.blobs.slot_store import DATA, REDUNDANCY, running_store
 from tests.unit.cluster.loopback_cluster import damage, read, write

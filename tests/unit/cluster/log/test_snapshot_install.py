@@ -10,7 +10,7 @@ import pytest
 
 from rucket.cluster.log import snapshot_install
 from rucket.config.settings import Settings
-from rucket.daemon.metadata_recovery import can_build_index
+from rucket.daemon.repair.metadata_recovery import can_build_index
 from rucket.daemon.wiring.build import NodeParts, build_node
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.model.errors import StorageFullError

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.cluster.machine_layout import layout_for
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.machine.node_settings import MachineCluster
 from rucket.model.encoding.bind_address import BindAddress
 

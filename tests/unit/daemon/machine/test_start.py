@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.minio import MinioCommand, Translation, translate
+from rucket.config.from_minio.minio import MinioCommand, Translation, translate
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
 from rucket.daemon.machine.node_settings import forget_replaced_devices, plan_node, worker_count
 from rucket.daemon.machine.start import check_machine_start
-from rucket.daemon.preflight import check_addresses
-from rucket.daemon.start_checks import check_machine
+from rucket.daemon.startup.preflight import check_addresses
+from rucket.daemon.startup.start_checks import check_machine
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import find_store, inspect_disk
 from rucket.datadir.machine_records import DiskRecord, Store, write_record
@@ -27,7 +27,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
-from rucket.store.blobs.device_preparation import read_registry
+from rucket.store.blobs.devices.device_preparation import read_registry
 from tests.support.server import free_ports
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.placement import Rule
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes as region_nodes_module
 from rucket.daemon.membership.cluster_nodes import (
     current_nodes,

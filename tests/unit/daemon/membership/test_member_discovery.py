@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.cluster import ClusterSettings
 from rucket.config.settings import Settings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.membership import discovery
 from rucket.daemon.membership.discovery import (
     DiscoveredCluster,

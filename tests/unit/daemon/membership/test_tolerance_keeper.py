@@ -10,7 +10,7 @@ import pytest
 
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import ClusterMap, placement_nodes
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes
 from rucket.daemon.membership.tolerance_keeper import ToleranceKeeper
 from rucket.model.records import PlacementChoice

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.tracing import TracingSettings
+from rucket.config.tables.tracing import TracingSettings
 from rucket.daemon.telemetry.span_export import SpanExporter
 from rucket.net.services import trace_collector
 from rucket.net.services.trace_collector import CollectorTarget

@@ -18,14 +18,14 @@ from rucket.model.records import NULL_VERSION, Content, MultipartUpload, NodeSta
 from rucket.observe.metrics.job_metrics import RotationMetrics
 from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.index import Table
-from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import confirmed_state, list_master_keys
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes
 from rucket.service.geo.recovery.old_state import OldStateGuard
-from rucket.service.health_checks import HealthChecks
+from rucket.service.health.health_checks import HealthChecks
 from rucket.service.s3.copy_encryption import encrypt_upload
 from rucket.service.s3.multipart import UploadName, create_upload
+from rucket.service.settings_checks.active_key import with_active_key
 from rucket.state import commands as c
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.keys.master_key_usage import KeyUsage, key_usage, put_key_usage

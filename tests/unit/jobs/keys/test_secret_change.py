@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk

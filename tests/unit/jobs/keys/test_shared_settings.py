@@ -19,21 +19,21 @@ from rucket.model.records import AccessKey, Content, NodeState, ObjectMetadata, 
 from rucket.model.rotating_key import rotating_key
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
-from rucket.service import key_evidence
 from rucket.service.admin.settings_problems import settings_problems
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey, new_data_key
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.serving.gate import gate_of
-from rucket.service.health_checks import HealthChecks
+from rucket.service.health.health_checks import HealthChecks
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import find_credentials, requester_by_id
-from rucket.service.settings_guard import (
+from rucket.service.settings_checks import key_evidence
+from rucket.service.settings_checks.settings_guard import (
     WrongSealingKeyError,
     guard_of,
     require_kms_key,
     with_sealing_check,
 )
-from rucket.service.settings_standing import CHANGE_S_MAX
+from rucket.service.settings_checks.settings_standing import CHANGE_S_MAX
 from rucket.state import commands as c
 from rucket.state.access.authorization_epoch import SHARED_SETTINGS, authorization_epoch
 from rucket.state.apply import apply_entries

@@ -15,8 +15,8 @@ from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.names import BlobId
 from rucket.model.watermark import Watermark
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
-from rucket.service.gc_watermark import publish_watermark
-from rucket.service.reading import ByteSpan, ContentStream
+from rucket.service.data.reading import ByteSpan, ContentStream
+from rucket.service.garbage.gc_watermark import publish_watermark
 from rucket.service.s3.objects import Deletion, delete_object, open_object
 from rucket.state.rows import applied_position
 from tests.unit.service.actions import finder, put
@@ -26,7 +26,7 @@ from tests.unit.service.world import World
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.service.reading import Piece
+    from rucket.service.data.reading import Piece
     from rucket.service.s3.objects import OpenObject
 
 

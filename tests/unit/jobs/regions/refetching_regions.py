@@ -10,13 +10,13 @@ from rucket.jobs.regions.refetch.fetcher import RefetchJob
 from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
 from rucket.jobs.regions.refetch.watch import LossWatch
 from rucket.model.records import Content, Extent, PartSummary
+from rucket.service.data.reading import ByteSpan, scan_content
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.comparison.reports import VerifyRequest, request_comparison, view_comparison
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.refetch.fetching import VersionFetcher
 from rucket.service.geo.refetch.sources import DataSources
-from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.commands import CreateBucket
 from rucket.state.versions.object_versions import find_version

@@ -13,8 +13,8 @@ from pydantic import ValidationError
 import rucket
 from rucket.cli.login.cache import LoginOptions
 from rucket.cli.login.flow import LoginFlow
-from rucket.config.endpoints import tls_for
-from rucket.config.outbound import OutboundSettings
+from rucket.config.tables.endpoints import tls_for
+from rucket.config.tables.outbound import OutboundSettings
 from rucket.net.clients import http_client
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.outbound_proxy import DIRECT, Proxy

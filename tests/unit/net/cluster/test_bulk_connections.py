@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket.model.errors import DeviceError
 from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
 from rucket.net.clients.http_client import HttpClient

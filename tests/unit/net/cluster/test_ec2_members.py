@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rucket.config.ec2 import Ec2Settings
+from rucket.config.tables.ec2 import Ec2Settings
 from rucket.net.cluster.ec2_members import Ec2MemberFinder
 from tests.support import ec2_server as mock
 from tests.support.ec2_server import Ec2Server, Instance, ec2_server

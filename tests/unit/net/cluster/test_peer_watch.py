@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.cluster import blob_address
+from rucket.config.tables.cluster import blob_address
 from rucket.model.algorithms.health import Health
 from rucket.model.algorithms.liveness import PATIENCE_MAX, SILENT_S, STARVED_S_MAX
 from rucket.model.encoding.bind_address import NOWHERE

@@ -11,7 +11,7 @@ import uvloop
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.runtime.system import SystemClock
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 
 if TYPE_CHECKING:
     import ssl

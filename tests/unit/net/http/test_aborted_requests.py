@@ -11,7 +11,7 @@ import pytest
 
 from rucket.net.http.request_body import SMALL_BUFFER_BYTES
 from rucket.ports.asgi import ClientGoneError
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 from tests.support.polling import wait_until_async
 from tests.unit.net.http.serving import HOST, MIB, WAIT_S_MAX, Peer, Served, put, reply, serve
 

@@ -17,7 +17,7 @@ from rucket.net.http.request_body import (
     ChunkedBody,
     SizedBody,
 )
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 
 MIB = 1024 * 1024
 

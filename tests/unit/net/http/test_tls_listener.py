@@ -18,7 +18,7 @@ from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import OVERFLOW_CONNECTIONS_MAX, HttpServer
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.runtime.system import SystemClock
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 from tests.support.certificates import write_certificate
 from tests.support.polling import wait_until_async
 from tests.unit.net.http.serving import (

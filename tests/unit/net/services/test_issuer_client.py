@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from rucket.config.oidc import IssuerSettings
 from rucket.config.settings import AuthSettings
+from rucket.config.tables.oidc import IssuerSettings
 from rucket.model.errors import ConfigurationError
 from rucket.ports.issuers import IssuerError
 from tests.support.certificates import write_certificate

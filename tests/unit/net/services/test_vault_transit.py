@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.config.encryption import EncryptionSettings
-from rucket.config.vault import VaultSettings
+from rucket.config.tables.encryption import EncryptionSettings
+from rucket.config.tables.vault import VaultSettings
 from rucket.model.errors import (
     AccessDenied,
     ConfigurationError,

@@ -15,7 +15,7 @@ from rucket.net.http.connection import Connection
 from rucket.net.http.server import HttpServer
 from rucket.net.sockets.client_transports import open_transport
 from rucket.runtime.system import SystemClock
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 from tests.unit.cluster.loopback_cluster import contexts
 from tests.unit.net.http.serving import LIMITS, echo, refuse
 

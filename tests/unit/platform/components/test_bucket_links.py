@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from rucket.config.replication import ReplicationSettings
 from rucket.config.sources import load_settings
+from rucket.config.tables.replication import ReplicationSettings
 from tests.unit.platform.resource_inputs import chart_values, given, up_and_preview
 
 PHOTOS = [{"name": "photos", "copies": {"regions": ["us"]}}]

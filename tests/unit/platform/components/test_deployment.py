@@ -1,7 +1,7 @@
 """What the provider is told of nodes that know each other."""
 
-from rucket.config.cluster import ClusterSettings
-from rucket.config.geo import GeoSettings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.geo import GeoSettings
 from rucket_platform.provider.regions.certificate_authority import create_ca, issue
 from tests.unit.platform.resource_inputs import given, up_and_preview
 

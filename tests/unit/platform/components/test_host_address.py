@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket_platform.errors import HostKeyUnknown, ResourceRefused
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import gather_facts, wait_for_boot

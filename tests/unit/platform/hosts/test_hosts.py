@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.config.cluster import ClusterSettings
-from rucket.config.geo import GeoSettings
+from rucket.config.tables.cluster import ClusterSettings
+from rucket.config.tables.geo import GeoSettings
 from rucket_platform.errors import HostUnreachable, TopologyError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import find_problems

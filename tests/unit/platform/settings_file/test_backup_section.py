@@ -3,7 +3,7 @@ from fnmatch import fnmatchcase
 import pulumi
 import pytest
 
-from rucket.config.backup import BackupSettings
+from rucket.config.tables.backup import BackupSettings
 from rucket_platform.components.restores import check_restore
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.backup_section import backup_settings

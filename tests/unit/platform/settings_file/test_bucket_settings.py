@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from rucket.config.declare import BucketDeclaration, NotificationDeclaration
+from rucket.config.tables.declare import BucketDeclaration, NotificationDeclaration
 from rucket.policy.actions import ACTIONS as SERVERS_ACTIONS
 from rucket.policy.policy_conditions import parse_condition
 from rucket_platform.errors import TopologyError

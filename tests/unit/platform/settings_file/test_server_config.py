@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.config.cluster import ClusterSettings
+from rucket.config.tables.cluster import ClusterSettings
 from rucket_platform.settings_file.cluster_section import member_addresses, member_settings
 from rucket_platform.settings_file.server_config import ServerSettings, join_address, render
 from rucket_platform.topology import Node, Region

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.config.replication import ReplicationTargetSettings
+from rucket.config.tables.replication import ReplicationTargetSettings
 from rucket.validation.declared_buckets import read_replication
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.replication_section import address_settings, target_settings

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from rucket.model.objects.encryption import plain_size_bytes
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import DataKey, KeyRing, MasterKey
-from rucket.service.reading import ByteSpan
 
 SMALL_CHUNK_SIZE_BYTES = 4096
 PIECE = SMALL_CHUNK_SIZE_BYTES - 16

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import CorruptionError
 from rucket.model.objects.encryption import CHUNK_SIZE_BYTES, stream_size_bytes
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import DataKey
-from rucket.service.reading import ByteSpan
 from tests.unit.service.encryption.keys import (
     OBJECT_ID,
     PIECE,

@@ -12,8 +12,8 @@ from rucket.model.errors import CorruptionError, EncryptionKeyError, NoSuchKey
 from rucket.model.names import BlobId
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.reading import ByteSpan
 from rucket.service.s3.copying import CopyPlan, PartPlan, copy_object, copy_part
 from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,

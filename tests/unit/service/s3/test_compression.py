@@ -17,10 +17,11 @@ from rucket.model.buckets.compression import DefaultCompression
 from rucket.model.errors import BadDigest, CorruptionError, IncompleteBody, StorageFullError
 from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Compression, Conflict, Content, Extent, VersionName
-from rucket.service.compressed_extents import FRAME_SIZE_BYTES, CompressedData
+from rucket.service.data.compressed_extents import FRAME_SIZE_BYTES, CompressedData
+from rucket.service.data.reading import ByteSpan
+from rucket.service.data.upload_memory import UploadMemory
 from rucket.service.encryption.key_ring import KeyOrigin, KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption, Wrapping
-from rucket.service.reading import ByteSpan
 from rucket.service.s3 import compressing
 from rucket.service.s3.content_moving import move_to_class
 from rucket.service.s3.copying import CopyPlan, PartPlan, copy_object, copy_part
@@ -33,7 +34,6 @@ from rucket.service.s3.multipart import (
 )
 from rucket.service.s3.new_objects import metadata_of
 from rucket.service.s3.objects import Deletion, delete_object, open_object, put_object
-from rucket.service.upload_memory import UploadMemory
 from rucket.state.commands import WriteCondition
 from rucket.state.compression_totals import CompressionTotals, compression_totals
 from rucket.state.rows import CONFLICT, CONTENT

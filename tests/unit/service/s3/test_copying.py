@@ -15,7 +15,7 @@ from rucket.model.errors import (
     PreconditionFailed,
 )
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Record
-from rucket.service.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.service.s3.copying import COPY_ATTEMPTS_MAX, CopyPlan, PartPlan, copy_object, copy_part
 from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,

@@ -16,6 +16,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.names import BlobId
+from rucket.service.data.upload_memory import UploadMemory
 from rucket.service.s3.ingest import (
     BUFFER_SIZE_BYTES,
     Ingested,
@@ -23,7 +24,6 @@ from rucket.service.s3.ingest import (
     ingest,
 )
 from rucket.service.s3.new_objects import ObjectDescription, metadata_of
-from rucket.service.upload_memory import UploadMemory
 from rucket.state.commands import PutObject
 from tests.simulator.errors import Cancelled
 from tests.unit.service.payloads import MIB, TestPayload, content

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import NoSuchKey
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.reading import ByteSpan
 from rucket.service.s3.copying import CopyPlan, copy_object
 from rucket.service.s3.multipart import (
     PART_SIZE_BYTES_MIN,

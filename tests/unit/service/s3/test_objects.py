@@ -15,7 +15,7 @@ from rucket.model.errors import (
 )
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, ObjectMetadata, Record
-from rucket.service.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan
 from rucket.service.s3 import objects
 from rucket.service.s3.objects import DELETES_IN_FLIGHT_MAX, Deletion, open_object
 from rucket.state.commands import DeleteCondition, DeleteObject, PutObject, WriteCondition

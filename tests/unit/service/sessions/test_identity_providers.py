@@ -13,7 +13,7 @@ import pytest
 
 from rucket.cli.login.cache import LoginOptions
 from rucket.cli.login.flow import LoginFlow
-from rucket.config.oidc import IssuerSettings
+from rucket.config.tables.oidc import IssuerSettings
 from rucket.net.services.authorization_codes import AuthorizationCodeClient
 from rucket.net.services.issuer_client import IssuerClient
 from tests.unit.fakes import ROOT

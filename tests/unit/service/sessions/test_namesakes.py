@@ -8,7 +8,7 @@ from rucket.jobs.configured_accounts import record_configured_accounts
 from rucket.service.admin.settings_problems import settings_problems
 from rucket.service.identity.namesakes import may_record_accounts
 from rucket.service.identity.users import derived_account_id
-from rucket.service.settings_guard import guard_of
+from rucket.service.settings_checks.settings_guard import guard_of
 from rucket.state.commands import PutEntities
 from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredAccount
 from rucket.state.iam.legacy_grants import record_upgrade

@@ -1,7 +1,7 @@
 """Runs drains and rescues on a node with two different fragments in one slot."""
 
 from rucket.model.identifiers.slot_ids import blob_of
-from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.evacuation.draining import DeviceDrain
 
 SIZE_BYTES = 400_000
 REBUILT, STALE = b"r" * SIZE_BYTES, b"s" * SIZE_BYTES

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from rucket.devices.node_devices import open_device
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.store.blobs.blob_device import BlobDevice
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
-from rucket.store.blobs.device_flags import DeviceFlags
+from rucket.store.blobs.devices.blob_device import BlobDevice
+from rucket.store.blobs.devices.device_flags import DeviceFlags
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirrored_blobs import locate
 from rucket.store.blobs.node_blobs import NodeBlobs
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.device_blobs import DeviceBlobs
+    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
 
 
 def segment_of(

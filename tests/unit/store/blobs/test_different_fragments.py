@@ -9,8 +9,8 @@ from rucket.model.errors import CorruptionError, DeviceError, FilePermissionErro
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
-from rucket.store.blobs.draining import DeviceDrain, copy_blob
-from rucket.store.blobs.rescue import DeviceRescue
+from rucket.store.blobs.evacuation.draining import DeviceDrain, copy_blob
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from tests.unit.store.blobs.drain_jobs import (
     REBUILT,
     SIZE_BYTES,
@@ -250,6 +250,6 @@ def test_a_fragment_that_is_rebuilt_after_the_copy_is_kept(wide_node, file_id, m
         store(wide_node, file_id, REBUILT)
         return True
 
-    monkeypatch.setattr("rucket.store.blobs.draining.copy_blob", copy_and_repair)
+    monkeypatch.setattr("rucket.store.blobs.evacuation.draining.copy_blob", copy_and_repair)
 
     assert remaining_fragments(start(DeviceDrain, wide_node, file_id), wide_node, file_id) == [b"r"]

@@ -9,9 +9,9 @@ from rucket.devices.node_devices import DeviceDrainer
 from rucket.model.errors import DeviceUnavailableError
 from rucket.store.blobs import passes
 from rucket.store.blobs.blob_ids import new_coded_blob_id, new_file_blob_id
-from rucket.store.blobs.device_flags import DeviceFlag
-from rucket.store.blobs.draining import DeviceDrain
-from rucket.store.blobs.rescue import DeviceRescue
+from rucket.store.blobs.devices.device_flags import DeviceFlag
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from tests.unit.fakes import FakeRandom
 from tests.unit.store.blobs.replica_node import segment_of
 
@@ -75,7 +75,7 @@ def test_a_rescue_finishes_once_a_damaged_blob_is_no_longer_needed(start, remedy
 @pytest.mark.parametrize("kinds", list(itertools.product([DeviceRescue, DeviceDrain], repeat=2)))
 def test_two_draining_devices_do_not_rely_on_each_other(start, monkeypatch, kinds):
     monkeypatch.setattr(passes, "BYTES_PER_STEP", 1)
-    monkeypatch.setattr("rucket.store.blobs.rescue.BYTES_PER_STEP", 1)
+    monkeypatch.setattr("rucket.store.blobs.evacuation.rescue.BYTES_PER_STEP", 1)
     blob = new_file_blob_id(0, FakeRandom()), b"on both devices"
     node = start(THREE, draining=[0, 1])
     for number in (0, 1):

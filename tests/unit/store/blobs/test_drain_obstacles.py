@@ -11,9 +11,9 @@ from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id, new_file_blob_id
-from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
-from rucket.store.blobs.rescue import DeviceRescue
 from tests.unit.store.blobs.drain_jobs import (
     REBUILT,
     STALE,

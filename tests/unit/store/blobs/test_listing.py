@@ -12,14 +12,14 @@ from rucket.devices.node_devices import open_device
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import (
     PackedOrigin,
     new_coded_blob_id,
     new_file_blob_id,
     packed_blob_id,
 )
-from rucket.store.blobs.device_flags import DeviceFlags
+from rucket.store.blobs.devices.blob_device import BlobDevice
+from rucket.store.blobs.devices.device_flags import DeviceFlags
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.segment_writer import SEGMENT_SIZE_BYTES_DEFAULT
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rucket.model.layout import Layout
     from rucket.model.names import BlobId
-    from rucket.store.blobs.device_blobs import DeviceBlobs
+    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
 
 
 class Node:

@@ -13,11 +13,11 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError, DeviceUnavailableError, StorageFullError
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.blob_device import BlobDevice
 from rucket.store.blobs.blob_ids import new_file_blob_id
-from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
-from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
-from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.blobs.devices.blob_device import BlobDevice
+from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
+from rucket.store.blobs.devices.device_preparation import DeviceOwner, DevicePaths, prepare_devices
+from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.space_budget import REPLICA_HEADROOM_BYTES, RESERVE_BYTES_MAX
 from tests.simulator.breakable_disk import BreakableDisk, Fault
@@ -25,7 +25,7 @@ from tests.unit.fakes import FakeClock, FakeRandom
 
 if TYPE_CHECKING:
     from rucket.model.names import BlobId
-    from rucket.store.blobs.device_records import KnownDevice
+    from rucket.store.blobs.devices.device_records import KnownDevice
 
 _GIB = 1 << 30
 

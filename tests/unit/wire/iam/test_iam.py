@@ -1,4 +1,4 @@
-"""Bad input to the IAM API; `tests/functional/test_iam.py` has what clients do with it."""
+"""Bad input to the IAM API; `tests/functional/access/test_iam.py` has what clients do with it."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
     StorageFullError,
 )
-from rucket.service.settings_guard import WrongSealingKeyError
+from rucket.service.settings_checks.settings_guard import WrongSealingKeyError
 from tests.unit.wire.app_setting import Setting
 
 _SERVICE_UNAVAILABLE = (

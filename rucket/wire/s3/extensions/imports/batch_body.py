@@ -19,7 +19,7 @@ from rucket.wire.s3.extensions.imports.validation import decode_document
 from rucket.wire.s3.extensions.imports.verification import SectionHasher, verify_sections
 
 if TYPE_CHECKING:
-    from rucket.service.checksum_hashers import Hasher
+    from rucket.service.data.checksum_hashers import Hasher
     from rucket.wire.s3.extensions.imports.verification import Verified
     from rucket.wire.s3.protocol.operation import Body
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.model.errors import BadDigest, IncompleteBody
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum, PartSummary, Stream
-from rucket.service.checksum_hashers import new_hasher
+from rucket.service.data.checksum_hashers import new_hasher
 from rucket.wire.s3.protocol.checksums import (
     combined_checksum,
     composite_checksum,

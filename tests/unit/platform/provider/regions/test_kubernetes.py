@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.config.geo import GeoSettings
+from rucket.config.tables.geo import GeoSettings
 from rucket_platform.components.kubernetes_region import deep_merge
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind

@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from rucket.model.errors import CorruptionError
+from rucket.service.data.reading import ByteSpan, scan_content
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
-from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.s3 import compressing
 from rucket.service.s3.ingest import ingest
 from rucket.state.compression_totals import compression_totals

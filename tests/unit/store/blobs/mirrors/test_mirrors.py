@@ -16,7 +16,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.evacuation.draining import DeviceDrain
+from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirror_format import PENDING, STATE_OFFSET_BYTES
 from rucket.store.blobs.mirrors.mirror_inspection import (
@@ -26,7 +27,6 @@ from rucket.store.blobs.mirrors.mirror_inspection import (
 )
 from rucket.store.blobs.packed.segment_inspection import SegmentsCheck
 from rucket.store.blobs.quarantine import FileQuarantine
-from rucket.store.blobs.rescue import DeviceRescue
 from tests.support.paths import REPOSITORY
 from tests.unit.store.blobs.replica_node import ReplicaNode, segment_of
 

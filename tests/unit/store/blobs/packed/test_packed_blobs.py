@@ -13,7 +13,6 @@ from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.model.names import BlobId
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
-from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     PackedOrigin,
@@ -21,6 +20,7 @@ from rucket.store.blobs.blob_ids import (
     new_file_blob_id,
 )
 from rucket.store.blobs.deferred_sync import DeferredSync
+from rucket.store.blobs.files.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.packed.segment_format import RecordHeader, encode_record_header
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.simulator.breakable_disk import BreakableDisk, Fault

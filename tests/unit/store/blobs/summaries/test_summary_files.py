@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.config.storage import PackedSettings
+from rucket.config.tables.storage import PackedSettings
 from rucket.devices.node_devices import open_device
 from rucket.disk.os_file import OsFile
 from rucket.model.errors import CorruptionError

@@ -1,4 +1,6 @@
-"""Requests that another region answers; `tests/functional/test_joined_regions.py` has real ones."""
+"""Requests that another region answers; `tests/functional/regions/test_joined_regions.py` has real
+ones.
+"""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.service.upload_memory import MemoryCharge, UploadMemory
+from rucket.service.data.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.app import make_app
 from rucket.wire.s3.objects.tar_archive import _memory_bytes, read_entries
 from tests.unit.service.sessions.store import policy, requester_of

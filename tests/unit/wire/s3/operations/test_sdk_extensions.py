@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from rucket.model.errors import InvalidRequest
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.data.upload_memory import UploadMemory
 from rucket.wire.app import make_app
 from rucket.wire.s3.objects.tar_archive import read_entries
 from rucket.wire.sigv4.canonical_request import SignedRequest

@@ -23,7 +23,7 @@ from rucket.model.errors import (
     SlowDown,
 )
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.upload_memory import MemoryCharge, UploadMemory
+from rucket.service.data.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.s3.protocol.body import (
     IncomingBytes,
     RequestBody,

@@ -12,7 +12,7 @@ import pytest
 
 from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.upload_memory import MemoryCharge, UploadMemory
+from rucket.service.data.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.s3.protocol.body import (
     ChecksummedBody,
     IncomingBytes,

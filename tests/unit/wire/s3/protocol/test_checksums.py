@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import BadDigest, InvalidRequest, S3Error
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
-from rucket.service.checksum_hashers import new_hasher
+from rucket.service.data.checksum_hashers import new_hasher
 from rucket.wire.s3.protocol.checksums import (
     check_digest,
     combined_checksum,

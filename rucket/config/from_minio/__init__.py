@@ -1,0 +1,1 @@
+"""Translates MinIO's command line and variables to Rucket's settings."""

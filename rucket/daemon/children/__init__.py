@@ -1,0 +1,1 @@
+"""The code that all child processes of a supervisor share."""

@@ -1,0 +1,1 @@
+"""Watches the clock and the disks of a running server."""

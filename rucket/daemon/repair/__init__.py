@@ -1,0 +1,1 @@
+"""Repairs a node's metadata automatically."""

@@ -1,0 +1,1 @@
+"""The checks and preparations before a server starts its processes."""

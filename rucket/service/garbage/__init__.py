@@ -1,0 +1,1 @@
+"""Decides which blobs garbage collection must keep."""

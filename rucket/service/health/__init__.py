@@ -1,0 +1,1 @@
+"""Decides whether a node can serve requests."""

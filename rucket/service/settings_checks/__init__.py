@@ -1,0 +1,1 @@
+"""Keeps a node from using settings that contradict the store."""

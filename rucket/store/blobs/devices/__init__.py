@@ -1,0 +1,1 @@
+"""The identity, state and free space of a node's devices."""

@@ -1,0 +1,1 @@
+"""Moves blobs off a device that is being removed or replaced."""

@@ -1,0 +1,1 @@
+"""Stores each large blob in a separate file."""

@@ -1,4 +1,4 @@
-"""Only `rucket/removal.py` and `rucket/cluster/blobs/surplus_removal.py` delete blob bytes.
+"""Only `rucket/blob_deletion.py` and `rucket/cluster/blobs/surplus_deletion.py` delete blob bytes.
 
 The check is syntactic. It finds every use of a method that can delete or replace a blob, a segment
 or a file, whether the method is called or passed on, and compares it with the lists below. If it

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.backup.cluster_keys import with_keys, wrap_earlier_keys
+from rucket.backup.cluster_keys import with_keys, wrap_plain_keys
 from rucket.backup.key_wrapping import OperatorSecrets, describe_lost_keys, operator_secrets
 from rucket.backup.lost_sealing_key import missing_setting_error
 from rucket.backup.outside_keys import (
@@ -230,7 +230,7 @@ async def back_up_cluster(
         )
         # Until the upgrade is finalized, the previous release must be able to use its backups.
         if context.index.read(cluster_version) >= WRAPPED_BACKUP_KEYS_VERSION:
-            result.plain_key_problem = await run(wrap_earlier_keys, target, secrets)
+            result.plain_key_problem = await run(wrap_plain_keys, target, secrets)
         return result
 
 

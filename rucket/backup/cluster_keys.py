@@ -47,7 +47,7 @@ def key_ids_of(backup: ClusterBackup) -> tuple[str, ...]:
     return backup.wrapped_keys.key_ids
 
 
-def wrap_earlier_keys(target: BackupTarget, secrets: OperatorSecrets) -> str:
+def wrap_plain_keys(target: BackupTarget, secrets: OperatorSecrets) -> str:
     """Wraps the plain keys in earlier manifests, which also decrypt the rows of newer backups.
 
     The caller holds the target's lock. This call blocks.

@@ -62,8 +62,8 @@ from rucket.store.backup_manifest import (
     read_manifest,
     write_manifest,
 )
+from rucket.store.backups.deletion import References, remove_from_target
 from rucket.store.backups.directory_target import DirectoryTarget
-from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.files.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint

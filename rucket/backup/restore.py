@@ -50,7 +50,7 @@ from rucket.state.regions.serving import CLOSURE, Closure, Reason
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
-from rucket.store.blobs.devices.device_records import DEVICE_REGISTRY
+from rucket.store.blobs.device_records import DEVICE_REGISTRY
 from rucket.store.checkpoints.files import (
     describe_checkpoint,
     read_checkpoint,

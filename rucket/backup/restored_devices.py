@@ -21,7 +21,7 @@ from rucket.model import layout
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import blob_origin
-from rucket.store.blobs.devices.device_records import (
+from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
     IDENTITY_NAME,

@@ -29,7 +29,7 @@ LEAVING_GRACE_S: Final = 5.0
 """How long a node still counts toward write quorums after it has begun to leave.
 
 The grace period lets uploads in flight succeed. Those uploads are committed before the node first
-scans for blobs to move, which happens `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the
+scans for blobs to move, which happens `rucket.cluster.blobs.surplus_deletion.SETTLED_S` after the
 change.
 """
 

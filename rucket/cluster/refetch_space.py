@@ -47,7 +47,7 @@ class RefetchSpace:
         self._peers_measured_s = -math.inf
         self._small_loss_bytes = 0
 
-    def claim(self, storage_class: str, size_bytes: int, unfinished_bytes: int) -> int | None:
+    def reserve(self, storage_class: str, size_bytes: int, unfinished_bytes: int) -> int | None:
         """Returns the device that must receive the data, or None if every device has space.
 
         Args:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.database.completeness import require_all_rows
-from rucket.database.history import require_active
+from rucket.database.rollback_detection import require_active
 from rucket.model.errors import ConfigurationError
 from rucket.model.rotating_key import accepted_keys
 from rucket.ports.database import DATABASE_FORMAT_VERSION, Mark, Status

@@ -15,7 +15,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from rucket.database.history import contains
+from rucket.database.rollback_detection import contains
 from rucket.ports.database import DatabaseUnavailableError
 
 if TYPE_CHECKING:

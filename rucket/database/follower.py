@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.database.batches import decode_changes
 from rucket.database.completeness import require_all_rows
-from rucket.database.history import contains, report_rollback, require_active
 from rucket.database.local_copy import read_small_tables
+from rucket.database.rollback_detection import contains, report_rollback, require_active
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:

@@ -24,8 +24,8 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.observe.log import get_logger
+from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.devices.device_preparation import read_registry
-from rucket.store.blobs.devices.device_records import DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

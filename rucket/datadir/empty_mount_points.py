@@ -23,7 +23,7 @@ from rucket.datadir.declared_mounts import location_in_file_system, mount_point_
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError, DeviceError
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.empty_directories import list_content
 
 if TYPE_CHECKING:

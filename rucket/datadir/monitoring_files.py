@@ -18,8 +18,8 @@ from rucket.model.records import UNDECODABLE
 from rucket.observe.metrics.metric_directory import DIRECTORY
 from rucket.observe.metrics.metric_memory import process_metrics
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
-from rucket.store.history.bucket_size_files import BucketSizeFiles
-from rucket.store.history.sample_files import SampleFiles
+from rucket.store.time_series.bucket_size_files import BucketSizeFiles
+from rucket.store.time_series.sample_files import SampleFiles
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

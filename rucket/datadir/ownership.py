@@ -25,8 +25,8 @@ from rucket.disk.temporary_files import kind_of
 from rucket.model import layout
 from rucket.model.errors import CHOWN_ADVICE, DataDirectoryError, OperatingError
 from rucket.runtime.system import SystemClock
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.devices.device_preparation import read_registry
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -19,8 +19,8 @@ from rucket.state.inspection.blob_users import IN_CONFLICT, REFERENCING_TABLES, 
 from rucket.state.inspection.recount import all_rows
 from rucket.state.inspection.row_contents import extents_of, read_full_row
 from rucket.state.rows import BUCKET
+from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.devices.device_preparation import read_registry, record_forgotten
-from rucket.store.blobs.devices.device_records import DeviceUse
 from rucket.store.blobs.devices.forgotten_blobs import ForgottenBlobs
 from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndexReader
 

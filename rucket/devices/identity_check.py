@@ -11,15 +11,15 @@ from rucket.model.errors import (
     DeviceUnavailableError,
     UnknownFormatError,
 )
+from rucket.store.blobs.device_records import DEVICE_IDENTITY, IDENTITY_NAME
 from rucket.store.blobs.devices.device_flags import DeviceFlag
 from rucket.store.blobs.devices.device_preparation import read_registry
-from rucket.store.blobs.devices.device_records import DEVICE_IDENTITY, IDENTITY_NAME
 from rucket.store.small_documents import read_small_file
 
 if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.store.blobs.device_records import KnownDevice
     from rucket.store.blobs.devices.device_flags import DeviceFlags
-    from rucket.store.blobs.devices.device_records import KnownDevice
 
 _REPLACEMENT_COUNT_MAX: Final = 1000
 

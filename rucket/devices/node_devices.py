@@ -41,8 +41,9 @@ from rucket.runtime.device_waits import DeviceWaits
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX, packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
+from rucket.store.blobs.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
 from rucket.store.blobs.devices.blob_device import BlobDevice
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
 from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.devices.device_preparation import (
     DeviceOwner,
@@ -53,11 +54,9 @@ from rucket.store.blobs.devices.device_preparation import (
     record_drained,
     write_registry,
 )
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
 from rucket.store.blobs.devices.device_table import ignore_wait
 from rucket.store.blobs.devices.forgotten_blobs import ForgottenBlobs
 from rucket.store.blobs.evacuation.draining import DeviceDrain
-from rucket.store.blobs.evacuation.quarantine_drain import QuarantineDrain
 from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs
@@ -67,6 +66,7 @@ from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.store.blobs.placement import UNKNOWN_CLASSES
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
+from rucket.store.blobs.quarantine_drain import QuarantineDrain
 from rucket.store.sync_strategy import ALWAYS
 
 if TYPE_CHECKING:

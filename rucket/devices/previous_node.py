@@ -17,19 +17,19 @@ from typing import TYPE_CHECKING
 from rucket.datadir.declared_mounts import location_in_file_system, mount_point_of
 from rucket.datadir.disk_adoption import CONFIRMATION_NAME, Adoption, judge_empty_directory
 from rucket.model.errors import DataDirectoryError, DeviceError
-from rucket.store.blobs.devices.device_preparation import read_identity, read_owner
-from rucket.store.blobs.devices.device_records import (
+from rucket.store.blobs.device_records import (
     IDENTITY_NAME,
     OWNER_NAME,
     DeviceUse,
     KnownDevice,
 )
+from rucket.store.blobs.devices.device_preparation import read_identity, read_owner
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.store.blobs.devices.device_records import DeviceIdentity, OwnerRecord
+    from rucket.store.blobs.device_records import DeviceIdentity, OwnerRecord
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,6 +40,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceIdentity, DeviceUse
 from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.devices.device_preparation import (
     create_identity,
@@ -49,14 +50,13 @@ from rucket.store.blobs.devices.device_preparation import (
     read_registry,
     update_registry_entry,
 )
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceIdentity, DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from rucket.datadir.data_directory import DataDirectory
     from rucket.datadir.host import Host
-    from rucket.store.blobs.devices.device_records import KnownDevice
+    from rucket.store.blobs.device_records import KnownDevice
 
 _logger = logging.getLogger(__name__)
 

@@ -21,18 +21,18 @@ import os
 import posixpath
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.datadir.declared_mounts import location_in_file_system
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET
-from rucket.store.blobs.devices.device_preparation import read_owner, read_registry
-from rucket.store.blobs.devices.device_records import (
+from rucket.store.blobs.device_records import (
     DEVICE_OWNER,
     IDENTITY_NAME,
     OWNER_NAME,
     OwnerRecord,
 )
+from rucket.store.blobs.devices.device_preparation import read_owner, read_registry
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -141,7 +141,9 @@ class DeviceOwnership:
         while page := await self._on_device(number, blobs.list_ids, after, _PAGE_SIZE):
             after = page[-1][0]
             blob_ids = [blob_of(file_id) for file_id, _ in page]
-            if len(await self._context.index.query(removal.filter_unknown, blob_ids)) < len(page):
+            if len(await self._context.index.query(blob_deletion.filter_unknown, blob_ids)) < len(
+                page
+            ):
                 return True
         return None if after is None else False
 

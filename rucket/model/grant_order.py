@@ -35,7 +35,7 @@ class DeliveryProgress(Record, frozen=True):
         unfinished: For each bucket, the timestamp of the oldest change that has not arrived.
         prerequisites: Maps the timestamp of each of the sender's recent permission changes to the
             timestamp of the last earlier object change in its scope.
-        claimed: The sender's log position when its lane last sent changes. If its log no longer
+        announced: The sender's log position when its lane last sent changes. If its log no longer
             has this position, the sender has lost changes.
         is_final: Whether the changes that have not arrived are lost.
         resumed_hlc: If `is_final` is set and the region has returned, a time after its return.
@@ -47,7 +47,7 @@ class DeliveryProgress(Record, frozen=True):
     hlc: Hlc
     unfinished: dict[str, Hlc] = msgspec.field(default_factory=dict)
     prerequisites: dict[Hlc, Hlc] = msgspec.field(default_factory=dict)
-    claimed: StreamPosition | None = None
+    announced: StreamPosition | None = None
     is_final: bool = False
     resumed_hlc: Hlc = 0
     removals: RemovalProgress | None = None
@@ -86,8 +86,8 @@ class GrantOrder(Record, frozen=True):
         cleared: The timestamps of the batch's changes to versions that overtake nothing in their
             bucket.
         read_hlc: The sender's applied timestamp, before it read the batch. This is 0 if the batch
-            does not come from the lane, which alone checks `DeliveryProgress.claimed`.
-        lost: The receiver's `DeliveryProgress.claimed`, if the sender's log lacks that position.
+            does not come from the lane, which alone checks `DeliveryProgress.announced`.
+        lost: The receiver's `DeliveryProgress.announced`, if the sender's log lacks that position.
         resumed_hlc: The time at which the sender's lane started, which is after any such loss.
     """
 

@@ -145,7 +145,7 @@ class DeviceBlobStore(BlobSource, Protocol):
         ...
 
     def delete(self, blob_id: BlobId) -> None:
-        """Deletes a blob if it exists. Only `rucket.removal` may call this."""
+        """Deletes a blob if it exists. Only `rucket.blob_deletion` may call this."""
         ...
 
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:

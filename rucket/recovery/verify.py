@@ -36,8 +36,8 @@ from rucket.recovery.exclusive_access import offline
 from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify_index import IndexCheck, check_position
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.devices.device_preparation import read_identity, read_registry
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.mirrors.mirror_inspection import check_mirrors
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
 from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.disk import Disk
     from rucket.recovery.report import Progress
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.checkpoints.files import CheckpointFile
 
 _IDS_PER_LIST: Final = 1000

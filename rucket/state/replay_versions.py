@@ -27,7 +27,7 @@ MASTER_KEYS_VERSION: Final = 6  # The index records master keys and their usage.
 RETURNED_VERSIONS_VERSION: Final = 6  # A region records when its own versions come back.
 TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a timestamp.
 
-ADMISSION_VERSION: Final = 7  # A region rejects old state that could revive deleted data.
+OLD_STATE_CHECKS_VERSION: Final = 7  # A region rejects old state that could revive deleted data.
 ARRIVALS_VERSION: Final = 7  # A version records when it arrived under its key.
 CHECKED_REMOVALS_VERSION: Final = 7  # A removal carries the lock state that it saw.
 FINAL_DELETIONS_VERSION: Final = 7  # A deleted IAM user keeps the time of its deletion.

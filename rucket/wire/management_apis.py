@@ -65,7 +65,7 @@ class ManagementApis:
         def authorize() -> SigningContext | None:
             authenticated = authenticate(self._context, signed, exchange.received_ms)
             exchange.access_key_id = authenticated.access_key_id
-            self._gate.admit_administrator(
+            self._gate.check_administrator(
                 authenticated.requester,
                 authenticated.access_key_id,
                 needs_quorum=exchange.raw_path not in ADMIN_PATHS_WITHOUT_QUORUM,
@@ -122,7 +122,7 @@ class ManagementApis:
         )
         exchange.access_key_id = authenticated.access_key_id
         requester = authenticated.requester
-        self._gate.admit_administrator(
+        self._gate.check_administrator(
             requester, exchange.access_key_id, needs_quorum=not is_sts_without_quorum(exchange)
         )
         request = request_of(

@@ -6,7 +6,7 @@ import pytest
 from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AdminApi
 from signing import Credentials
 
-from rucket.service.settings_checks.settings_standing import unavailable_setting
+from rucket.service.settings_standing import unavailable_setting
 from rucket.state.keys.shared_settings import ROOT_KEY
 
 OUTDATED_KEY = 503, str(unavailable_setting(ROOT_KEY)).encode()

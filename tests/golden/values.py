@@ -161,7 +161,7 @@ from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, backup_name_at
 from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
-from rucket.store.blobs.devices.device_records import (
+from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
     DeviceIdentity,

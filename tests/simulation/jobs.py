@@ -61,7 +61,7 @@ def hurried(job: Job, pause_s_max: float) -> Job:
 def run_jobs(
     gateway: ServiceContext, work: NodeJobs, on_step: Callable[[Job, StepResult], None]
 ) -> None:
-    """Starts the jobs as `rucket.daemon.roles.maintenance` does, and reports each successful step."""
+    """Starts the jobs as the maintenance process does, and reports each successful step."""
     witness = _Witness()
 
     def watched(job: Job) -> Job:

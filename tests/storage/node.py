@@ -16,7 +16,7 @@ from rucket.service.context import GatewayContext, ServiceSettings
 from rucket.state.rows import CONTENT, find_bucket, find_object_with_content, part_row_key
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs

@@ -8,7 +8,7 @@ import pytest
 
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
-from rucket.store.blobs.devices.device_blobs import write_replicas
+from rucket.store.blobs.device_blobs import write_replicas
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore

@@ -12,7 +12,7 @@ from tests.storage.survivors import Thoroughness, after_power_cut
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.store.blobs.devices.device_records import KnownDevice
+    from rucket.store.blobs.device_records import KnownDevice
 
 _DEVICES = ["/one", "/two"]
 _PLACES = DevicePaths("/data", "/data/devices.json", "/data/run/devices")

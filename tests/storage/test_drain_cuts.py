@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import CorruptionError, OperatingError
+from rucket.store.blobs.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.devices.blob_device import BlobDevice
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
 from rucket.store.blobs.devices.device_flags import DeviceFlags
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
 from rucket.store.blobs.evacuation.draining import DeviceDrain
 from rucket.store.blobs.evacuation.rescue import DeviceRescue
 from rucket.store.blobs.files.file_blobs import FileBlobs

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import CorruptionError
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirrored_blobs import locate

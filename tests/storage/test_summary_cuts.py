@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 NAMES = ("one", "two", "three")
 QUICK_REBALANCING = {
     "rucket.cluster.blobs.missing_replicas.RECOUNT_S": 1.0,
-    "rucket.cluster.blobs.surplus_removal.SETTLED_S": 6.0,
+    "rucket.cluster.blobs.surplus_deletion.SETTLED_S": 6.0,
     "rucket.cluster.blobs.surplus_replicas.RETRY_S": 2.0,
     "rucket.jobs.redundancy.reencoding.RETRY_S": 2.0,
 }

@@ -52,7 +52,7 @@ def _report(path):
 
 def _main():
     from rucket.cli.main import main  # noqa: PLC0415 -- tests import only the constant
-    from rucket.daemon.children import child
+    from rucket.daemon.children import child  # noqa: PLC0415
 
     directory, run = Path(sys.argv.pop(1)), child._with_stop_signal
 

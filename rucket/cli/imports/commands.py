@@ -19,8 +19,8 @@ from rucket.cli.imports.comparison import (
 )
 from rucket.cli.imports.objects import EPILOG, abandon_import, import_objects, import_status
 from rucket.cli.imports.output import printable
-from rucket.migration.archives import read_exports
-from rucket.migration.report import Item, Report, Status
+from rucket.importer.archives import read_exports
+from rucket.importer.report import Item, Report, Status
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock, SystemRandom
 
@@ -102,11 +102,11 @@ def import_settings(
 ) -> None:
     """Import users, groups, policies, keys and buckets from a MinIO server's export archives."""
     # These modules load the IAM service, which would delay the start of every object import.
-    from rucket.migration.buckets import BucketImport  # noqa: PLC0415
-    from rucket.migration.destination import Destination, RefusedError  # noqa: PLC0415
-    from rucket.migration.identities import IdentityImport  # noqa: PLC0415
-    from rucket.migration.losses import export_warnings  # noqa: PLC0415
-    from rucket.migration.surplus import Surplus  # noqa: PLC0415
+    from rucket.importer.buckets import BucketImport  # noqa: PLC0415
+    from rucket.importer.destination import Destination, RefusedError  # noqa: PLC0415
+    from rucket.importer.identities import IdentityImport  # noqa: PLC0415
+    from rucket.importer.losses import export_warnings  # noqa: PLC0415
+    from rucket.importer.surplus import Surplus  # noqa: PLC0415
 
     dry_run |= compare
     identities, buckets = read_exports(archives)

@@ -20,15 +20,15 @@ from rucket.cli.imports.connections import (
 from rucket.cli.imports.objects import parse_buckets
 from rucket.cli.imports.output import ImportProgress, printable
 from rucket.console.formatting import format_bytes
-from rucket.migration.objects.comparison import (
+from rucket.importer.objects.comparison import (
     MAY_BE_DELETED,
     BucketComparison,
     ComparisonReport,
     Difference,
 )
-from rucket.migration.objects.passes import ObjectImport
-from rucket.migration.objects.report import PAGE_SIZE, PROBLEMS_KEPT, BucketReport, Options
-from rucket.migration.objects.source_listing import list_buckets
+from rucket.importer.objects.passes import ObjectImport
+from rucket.importer.objects.report import PAGE_SIZE, PROBLEMS_KEPT, BucketReport, Options
+from rucket.importer.objects.source_listing import list_buckets
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from contextlib import ExitStack
 
-    from rucket.migration.objects.connection import S3Connection
+    from rucket.importer.objects.connection import S3Connection
 
 COMPARE_EPILOG: Final = """The command finds its credentials like `rucket import objects`, and
 changes neither store. It compares IDs, order, dates, sizes and ETags, but not tags and locks. The

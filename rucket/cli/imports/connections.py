@@ -16,14 +16,14 @@ import uvloop
 
 from rucket.cli.command_group import OptionGroup
 from rucket.config.tables.endpoints import read_server_url
-from rucket.migration.aws_credentials import AwsCredentials, checked_credentials
-from rucket.migration.objects.connection import (
+from rucket.importer.aws_credentials import AwsCredentials, checked_credentials
+from rucket.importer.objects.connection import (
     LISTING_TIMEOUT_S,
     OUTAGE_S_MAX,
     RejectedError,
     S3Connection,
 )
-from rucket.migration.objects.renewal import Renewal
+from rucket.importer.objects.renewal import Renewal
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.clients.client_tls import create_client_context
 from rucket.net.clients.http_client import HttpClient

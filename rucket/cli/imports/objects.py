@@ -26,12 +26,12 @@ from rucket.cli.imports.connections import (
     with_rucket,
 )
 from rucket.cli.imports.output import ImportProgress, print_reports
+from rucket.importer.objects.hidden_objects import parse_hidden_keys
+from rucket.importer.objects.passes import ObjectImport
+from rucket.importer.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
+from rucket.importer.objects.source_listing import list_buckets
+from rucket.importer.objects.target import TargetBucket
 from rucket.jobs.pacing.throttle import Throttle
-from rucket.migration.objects.hidden_objects import parse_hidden_keys
-from rucket.migration.objects.passes import ObjectImport
-from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
-from rucket.migration.objects.source_listing import list_buckets
-from rucket.migration.objects.target import TargetBucket
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.objects.imports import ImportControl
 from rucket.runtime.system import SystemClock
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import ExitStack
 
-    from rucket.migration.objects.connection import S3Connection
+    from rucket.importer.objects.connection import S3Connection
 
 EPILOG: Final = """Set RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY to a key that can read
 the source, or pass --source-profile. A temporary key also needs RUCKET_SOURCE_SESSION_TOKEN. The

@@ -12,13 +12,13 @@ from typing_extensions import override
 
 from rucket.cli.output.terminal_text import unescaped
 from rucket.console.formatting import format_bytes
-from rucket.migration.objects.losses import ACCEPT_LOSSES
-from rucket.migration.objects.report import Observer
+from rucket.importer.objects.losses import ACCEPT_LOSSES
+from rucket.importer.objects.report import Observer
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.migration.objects.report import BucketReport, Options, Problem
+    from rucket.importer.objects.report import BucketReport, Options, Problem
     from rucket.ports.clock import Clock
 
 _BAR_INTERVAL_S: Final = 0.1

@@ -43,5 +43,5 @@ REPLACEMENT_FAILED: Final = Hold(
 
 
 def unsettled(*, is_current: bool) -> Hold:
-    """Returns the hold of a deletion that `SurplusRemoval.is_settled` does not allow yet."""
+    """Returns the hold of a deletion that `SurplusDeletion.is_settled` does not allow yet."""
     return PLACEMENT_CHANGED if is_current else NOT_CURRENT

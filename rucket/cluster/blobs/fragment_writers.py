@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.cluster.blobs.write_quorum import SlotQuorum, WriteQuorum
 from rucket.cluster.fragment_runs import RunEncoder
 from rucket.cluster.slots import file_in, node_of
@@ -151,7 +151,7 @@ class FragmentWriters(BlobWriter):
             self._finish_local()
             if not self._quorum.wait():
                 self._quorum.abort()
-                removal.remove_unpublished(self._local, [self._id])
+                blob_deletion.remove_unpublished(self._local, [self._id])
                 raise self._quorum_error()
         self._is_finished = True
         self._encoder.close()

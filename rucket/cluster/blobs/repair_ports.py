@@ -28,7 +28,7 @@ class RepairPorts:
     Attributes:
         local: The local blob store.
         index: An index reader for exclusive use by repair.
-        is_current: See `SurplusRemoval`.
+        is_current: See `SurplusDeletion`.
         lock: Protects the state that transfers share. Required if several threads run transfers.
         on_replaced: Takes the damaged copy of a blob out of use, once its replacement is durable.
         on_unrecoverable: Receives each blob that the reachable nodes may be unable to supply.

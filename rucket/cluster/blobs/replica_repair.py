@@ -40,7 +40,7 @@ from rucket.cluster.blobs.repair_log_tail import PENDING_MAX, LogTail
 from rucket.cluster.blobs.repair_queue import RepairQueue
 from rucket.cluster.blobs.repair_transfers import CHECK_COST_BYTES, PassCallbacks, RepairTransfers
 from rucket.cluster.blobs.slot_building import SlotBuilder
-from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.blobs.surplus_deletion import SurplusDeletion
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.slots import file_in
 from rucket.model.identifiers.slot_ids import blob_of, slot_count_of
@@ -105,7 +105,7 @@ class ReplicaRepairer:
         self._fetcher = BlobFetcher(
             ports.local, ports.members, ports.index, ports.lock, HedgeDelay(ports.clock)
         )
-        self._removal = SurplusRemoval(ports.local, ports.members, ports.clock, ports.is_current)
+        self._removal = SurplusDeletion(ports.local, ports.members, ports.clock, ports.is_current)
         self._lost = LostBlobs(ports.local, ports.members, ports.observer, ports.clock)
         self._log = LogTail(
             ports, self._comparison.record_reference, self._request_comparison, self._report_lag

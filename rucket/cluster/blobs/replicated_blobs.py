@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.cluster.blobs.coded_blobs import open_coded
 from rucket.cluster.blobs.fragment_writers import FragmentWriters, SlotWriters
 from rucket.cluster.blobs.replica_readers import (
@@ -464,7 +464,7 @@ class ReplicatedBlobs(Blobs):
             return
         for quorum in quorums:
             quorum.abort()
-        removal.remove_unpublished(self._local, blob_ids)
+        blob_deletion.remove_unpublished(self._local, blob_ids)
         raise self.quorum_error(level)
 
     @override

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.blobs.blob_fetching import BlobFetcher
     from rucket.cluster.blobs.repair_ports import RepairPorts
-    from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+    from rucket.cluster.blobs.surplus_deletion import SurplusDeletion
     from rucket.cluster.placement import ClusterMap
     from rucket.model.names import BlobId
 
@@ -56,7 +56,7 @@ class SlotBuilder:
         self,
         ports: RepairPorts,
         fetcher: BlobFetcher,
-        removal: SurplusRemoval,
+        removal: SurplusDeletion,
         damaged: Container[BlobId],
         on_irregular: Callable[[BlobId], None],
         on_unsettled: Callable[[], None],

@@ -1,7 +1,7 @@
 """Finds the replicas and fragments on this node that belong on other nodes, and removes them.
 
 Surplus files arise when nodes are added or removed, and when a node substitutes for a node that is
-down. `rucket.cluster.blobs.surplus_removal` decides whether a removal is safe. Unreferenced blobs
+down. `rucket.cluster.blobs.surplus_deletion` decides whether a removal is safe. Unreferenced blobs
 are orphans, which `rucket.jobs.reclaiming.garbage` removes.
 
 The job keeps a set of placement groups that are due for a scan. A placement change adds the groups
@@ -21,7 +21,7 @@ from rucket.cluster.blobs.group_references import (
     group_holders,
     shape_of,
 )
-from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.blobs.surplus_deletion import SurplusDeletion
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of, has_slots
 from rucket.model.identifiers.slot_ids import blob_of, slot_of
@@ -61,8 +61,8 @@ class SurplusReplicaPorts:
         local: The local blob store.
         index: An index reader for exclusive use by this job.
         fragment_counts: Returns the shapes of recently written blobs.
-        inspect: Asks repair to inspect a blob. See `SurplusRemoval`.
-        is_current: See `SurplusRemoval`.
+        inspect: Asks repair to inspect a blob. See `SurplusDeletion`.
+        is_current: See `SurplusDeletion`.
         scanned: The same devices as `local`, listed without summaries. None if `local` is listed
             in that way.
     """
@@ -87,7 +87,7 @@ class SurplusReplicaRemover:
 
     def __init__(self, ports: SurplusReplicaPorts) -> None:
         self._ports = ports
-        self._removal = SurplusRemoval(
+        self._removal = SurplusDeletion(
             ports.local, ports.members, ports.clock, ports.is_current, ports.inspect
         )
         self._maps = ports.members.subscribe_to_maps()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.cluster.placement import tolerated_count
 from rucket.cluster.slots import node_of
 from rucket.model.errors import DeviceError
@@ -88,7 +88,7 @@ class WriteQuorum:
             if should_wake:
                 self._decided.set()
             if is_unwanted:
-                removal.recall_unpublished(peer, self._blob_ids)
+                blob_deletion.recall_unpublished(peer, self._blob_ids)
 
         return on_done
 
@@ -133,7 +133,7 @@ class WriteQuorum:
             self._is_aborted = True
             holders = dict.fromkeys(self._holders)
         for peer in holders:
-            removal.recall_unpublished(peer, self._blob_ids)
+            blob_deletion.recall_unpublished(peer, self._blob_ids)
 
 
 class SlotQuorum(WriteQuorum):

@@ -231,7 +231,7 @@ class Tip(msgspec.Struct, frozen=True, array_like=True):
     checksum: int
 
 
-class History(msgspec.Struct, frozen=True, array_like=True):
+class LogComparison(msgspec.Struct, frozen=True, array_like=True):
     """A node's committed position, and the results of its history comparisons with peers.
 
     See `rucket.cluster.log.divergence`.
@@ -281,7 +281,7 @@ class Handshake(_Message, frozen=True, tag=17):
     had_data: bool = False
     wall_ms: int = 0
     keeps_leases: bool = False
-    history: History | None = None
+    history: LogComparison | None = None
     sync_us: int = 0
 
 

@@ -213,7 +213,7 @@ class CatchUp:
 
     async def _handle_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
-            if await self._has_other_history(fetched):
+            if await self._has_diverged(fetched):
                 self.report_problem(
                     f"this node has a different history from node {node_of(name)}, so it keeps its "
                     "metadata, which may hold acknowledged writes that the cluster has lost. See "
@@ -257,7 +257,7 @@ class CatchUp:
         self._requested_s = 0.0
         return CatchUpPosition(fetched.anchor, name)
 
-    async def _has_other_history(self, offer: Fetched) -> bool:
+    async def _has_diverged(self, offer: Fetched) -> bool:
         """Compares the contents of a command, because two histories can have equal timestamps."""
         offered = (*offer.landmarks, *offer.samples)
         passed = {

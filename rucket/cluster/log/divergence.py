@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.consensus.messages import History, Tip
+from rucket.cluster.consensus.messages import LogComparison, Tip
 from rucket.cluster.log.committed_commands import tip_of
 from rucket.cluster.log.links import node_of
 from rucket.model.errors import DataDirectoryError, OperatingError
@@ -47,7 +47,7 @@ _SEE_MANUAL: Final = "See “A node with a different history” in disaster-reco
 _logger = logging.getLogger(__name__)
 
 
-class DivergedHistoryError(DataDirectoryError):
+class DivergedLogError(DataDirectoryError):
     """This node has committed commands that the majority of its cluster does not have."""
 
 
@@ -84,12 +84,12 @@ class _Peer:
             repeated while this connection lasts.
         differs: Whether this node has found a conflict.
         is_rejected: Whether a majority confirmed this node's leadership after the conflict.
-        claimed_record: A record number that the peer has seen from this node, if that record is
+        reported_record: A record number that the peer has seen from this node, if that record is
             missing from the local Raft log. Otherwise 0.
     """
 
     name: str
-    history: History
+    history: LogComparison
     is_voter: bool = False
     is_checked: bool = False
     is_matched: bool = False
@@ -97,7 +97,7 @@ class _Peer:
     is_confirming: bool = False
     is_rejected: bool = False
     rejects_this_node: bool = False
-    claimed_record: int = 0
+    reported_record: int = 0
 
 
 def tips_conflict(first: Tip, second: Tip) -> bool:
@@ -123,7 +123,7 @@ def read_tip(disk: Disk, log_directory: str, number: int) -> Tip | None:
         return None
 
 
-def raft_log_conflicts(raft_log: RaftLog, other: History) -> bool:
+def raft_log_conflicts(raft_log: RaftLog, other: LogComparison) -> bool:
     """Returns whether another node's last committed entry conflicts with the local Raft log."""
     committed = raft_log.commit_index
     if not (other.index and committed >= raft_log.first_index > 0):
@@ -158,12 +158,12 @@ class DivergenceDetector:
         self.excluded: set[str] = set()
 
     # --- handshakes
-    def describe(self, *, is_leader: bool) -> History:
+    def describe(self, *, is_leader: bool) -> LogComparison:
         """Returns this node's committed position and comparison results for a handshake."""
         raft_log, peers = self._ports.raft_log(), self._peers.values()
         term = raft_log.term_at(raft_log.commit_index) if raft_log.is_bootstrapped else None
         index = 0 if term is None else raft_log.commit_index
-        return History(
+        return LogComparison(
             self._session,
             self._ports.commands.tip,
             index,
@@ -177,14 +177,14 @@ class DivergenceDetector:
             ),
         )
 
-    def observe(self, handshake: Handshake, claimed_record: int) -> None:
+    def observe(self, handshake: Handshake, reported_record: int) -> None:
         """Compares the history in a peer's handshake with the local history.
 
         A node that has not opened its logs sends no history.
 
         Args:
-            claimed_record: The highest record number that the peer has seen from this node, if that
-                record is missing from the local Raft log. Otherwise 0.
+            reported_record: The highest record number that the peer has seen from this node, if
+                that record is missing from the local Raft log. Otherwise 0.
         """
         node, history = node_of(handshake.name), handshake.history
         peer = self._peers.get(node)
@@ -197,7 +197,7 @@ class DivergenceDetector:
         peer = self._peers.setdefault(node, _Peer(handshake.name, history))
         peer.history, peer.is_voter = history, handshake.name in handshake.members
         peer.rejects_this_node = self._session in history.rejected
-        peer.claimed_record = max(peer.claimed_record, claimed_record)
+        peer.reported_record = max(peer.reported_record, reported_record)
         raft_log = self._ports.raft_log()
         # Before a cluster exists, `choose_bootstrap_node` handles nodes with different data.
         if handshake.members or raft_log.members_at(raft_log.last_index):
@@ -227,14 +227,14 @@ class DivergenceDetector:
         is_mutual = peer.is_checked and self._session in peer.history.checked
         return is_mutual and name not in self._conflicting
 
-    def claimed_record(self, name: str) -> int:
+    def reported_record(self, name: str) -> int:
         """Returns the number of the Raft log record that, according to a peer, this node has lost.
 
         Returns 0 if the peer has not reported a lost record. Otherwise, the peer stays excluded
         from Raft until it is trusted or is found to have a different history.
         """
         peer = self._peers.get(node_of(name))
-        return 0 if peer is None else peer.claimed_record
+        return 0 if peer is None else peer.reported_record
 
     # --- comparing
     def _compare(self, peer: _Peer) -> None:
@@ -260,7 +260,7 @@ class DivergenceDetector:
                 self._is_looking_up = True
                 self._ports.tasks.spawn_essential(self._look_up(), "compare-histories")
 
-    def _matches_raft_log(self, other: History) -> bool:
+    def _matches_raft_log(self, other: LogComparison) -> bool:
         raft_log = self._ports.raft_log()
         return (
             other.index <= raft_log.commit_index
@@ -302,7 +302,7 @@ class DivergenceDetector:
 
     def _update_exclusion(self, peer: _Peer) -> None:
         conflicts = peer.differs or self._session in peer.history.conflicts
-        if conflicts or peer.claimed_record:
+        if conflicts or peer.reported_record:
             self.excluded.add(peer.name)
         if conflicts and peer.name not in self._conflicting:
             self._conflicting.add(peer.name)
@@ -348,7 +348,9 @@ class DivergenceDetector:
     def _is_suspect(self, peer: _Peer) -> bool:
         return peer.name in self._conflicting or self._is_ahead(peer)
 
-    def _on_leadership_confirmed(self, peer: _Peer, history: History, index: int | None) -> None:
+    def _on_leadership_confirmed(
+        self, peer: _Peer, history: LogComparison, index: int | None
+    ) -> None:
         peer.is_confirming = False
         if index is None or self._peers.get(node_of(peer.name)) is not peer:
             return
@@ -376,11 +378,11 @@ class DivergenceDetector:
         Call this method only while this node is not following a leader.
 
         Raises:
-            DivergedHistoryError: the leader of the cluster has rejected this node's history.
+            DivergedLogError: the leader of the cluster has rejected this node's history.
         """
         for node, peer in self._peers.items():
             if peer.rejects_this_node:
-                raise DivergedHistoryError(
+                raise DivergedLogError(
                     "this node has stopped, because its log has a different history from the "
                     f"majority of its cluster. The local log has {self._ports.commands.last} "
                     f"entries, and the log of the leader ({node}) has "

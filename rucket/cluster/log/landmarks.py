@@ -3,7 +3,7 @@
 A second history begins with an election, so the first command of a term is the first command in
 which two histories differ. These *landmarks* reveal a different history in a node that is too far
 behind for a comparison with the write-ahead log. If that node's own log has dropped the fork too,
-the *samples* reveal it (`rucket.cluster.log.history_samples`).
+the *samples* reveal it (`rucket.cluster.log.command_samples`).
 
 A voter records landmarks as it applies entries. Every node records samples before its write-ahead
 log drops them. A node that catches up in any other way inherits both from its source.
@@ -18,7 +18,7 @@ from bisect import bisect_right
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.cluster.consensus.messages import Tip
-from rucket.cluster.log.history_samples import read_samples, sample_positions
+from rucket.cluster.log.command_samples import read_samples, sample_positions
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError, StorageFullError
 from rucket.store.small_documents import DocumentFormat
 

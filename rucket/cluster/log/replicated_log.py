@@ -499,7 +499,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         known = dict(handshake.journals).get(self._name, 0)
         claimed = known if known > self._storage.record_number else 0
         self._divergence.observe(handshake, claimed)
-        claimed = claimed or self._divergence.claimed_record(handshake.name)
+        claimed = claimed or self._divergence.reported_record(handshake.name)
         is_trusted = self._divergence.is_trusted(handshake.name, self._leader)
         if claimed and is_trusted:
             self._known_record = claimed, node_of(handshake.name)
@@ -723,7 +723,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         Raises:
             RolledBackStateError: this node was restored from a snapshot, and must restart as a
                 non-voter.
-            DivergedHistoryError: the majority has a different history.
+            DivergedLogError: the majority has a different history.
         """
         if self._known_record[0]:
             await self._storage.restart_after_rollback(self._node, *self._known_record)

@@ -174,7 +174,7 @@ def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Ran
                 for rows in read_checkpoint(disk, path):
                     put_rows(transaction, rows)
         index.sync()
-    _restart_history(disk, paths, snapshot.position, random)
+    _restart_wal(disk, paths, snapshot.position, random)
     disk.make_directory(paths.checkpoints)
     try:
         disk.rename(path, checkpoint_path(paths.checkpoints, snapshot.position))
@@ -213,7 +213,7 @@ def install_or_discard_snapshot(
         if not position:
             raise
         if applied == position:  # The rows are committed, so the old WAL no longer matches them.
-            _restart_history(disk, paths, position, random)
+            _restart_wal(disk, paths, position, random)
         disk.remove(posixpath.join(paths.snapshot, _NAME))
         disk.sync_directory(paths.snapshot)
         if applied == position:
@@ -240,7 +240,7 @@ def _remove_checkpoints(disk: Disk, paths: SnapshotPaths) -> None:
         disk.sync_directory(paths.checkpoints)  # Some file systems free the blocks only now.
 
 
-def _restart_history(disk: Disk, paths: SnapshotPaths, position: int, random: Random) -> None:
+def _restart_wal(disk: Disk, paths: SnapshotPaths, position: int, random: Random) -> None:
     """Replaces the checkpoints and the WAL with an empty WAL that continues after `position`."""
     _remove_checkpoints(disk, paths)
     names = segment_names(disk, paths.log)

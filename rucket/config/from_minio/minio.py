@@ -33,9 +33,9 @@ from rucket.model.encoding.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.model.rotating_key import rotating_key
 from rucket.net.cluster.member_identity import derive_secret
+from rucket.store.blobs.device_records import OWNER_NAME
 from rucket.store.blobs.devices.device_preparation import read_registry
-from rucket.store.blobs.devices.device_records import OWNER_NAME
-from rucket.upgrade.earlier_drives import holds_earlier_store, other_store
+from rucket.upgrade.command_drives import holds_command_store, other_store
 from rucket.validation.units import parse_quantity
 from rucket.validation.weak_secrets import PUBLISHED_SECRETS
 
@@ -519,7 +519,7 @@ def _drive_arguments(
         [each for word in words for each in _expand_ranges(word, limit)]
         for words in (earlier or list(map(str, expand_directories([]))) or ["data"], value.split())
     )
-    if not holds_earlier_store(old, new):
+    if not holds_command_store(old, new):
         if other := other_store(new, old):
             warnings.append(
                 f"{other} also holds a store, which this server does not open. To open that store "

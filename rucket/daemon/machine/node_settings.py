@@ -21,8 +21,8 @@ from rucket.datadir.machine_records import DATA_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.devices.device_preparation import read_registry, record_forgotten
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME, DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -9,8 +9,8 @@ from rucket.daemon.sharing.machine_board import BoardLink
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.ports.machine import SharedDevice
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.devices.device_preparation import read_identity
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
 
 if TYPE_CHECKING:
     from rucket.daemon.machine.disk_set import DiskSet

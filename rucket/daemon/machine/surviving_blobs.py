@@ -19,8 +19,8 @@ from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.devices.device_preparation import read_identity
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:

@@ -59,7 +59,7 @@ class AuthFailureLog:
         if report.error_code not in _REASONS:
             return
         now_s = report.finished_ms / 1000
-        client = _RejectedClient(report.error_code, claimed_key(report), report.remote)
+        client = _RejectedClient(report.error_code, presented_key(report), report.remote)
         reported_s, count = self._logged.get(client, (-LOG_INTERVAL_S, 0))
         if abs(now_s - reported_s) < LOG_INTERVAL_S:
             self._logged[client] = reported_s, count + 1
@@ -100,7 +100,7 @@ def _loggable_key(client: _RejectedClient) -> str:
     return key or "(none)"
 
 
-def claimed_key(report: RequestReport) -> str:
+def presented_key(report: RequestReport) -> str:
     """Returns a request's access key without verifying that the key belongs to the sender."""
     found = _CREDENTIAL.search(report.headers.get("authorization", ""))
     key = (found[1] or found[2]) if found else report.access_key_id

@@ -85,7 +85,7 @@ def owner_of(settings: Settings) -> bytes:
     return rotating_key([hashlib.sha256(key).digest() for key in keys])
 
 
-def claim_database(settings: Settings) -> None:
+def register_secret(settings: Settings) -> None:
     """Replaces the fingerprint of an earlier secret in the database. This call blocks."""
     used, *others = accepted_keys(owner_of(settings))
     with closing(connect(settings)) as database:
@@ -113,7 +113,7 @@ def _process_readers(
     _pid: int, settings: DatabaseSettings, index_path: str, workers: int
 ) -> _ProcessReaders:
     from rucket.database.confirmation import PositionConfirmer
-    from rucket.database.history import CheckedReader
+    from rucket.database.rollback_detection import CheckedReader
 
     index, lock = SqliteIndexReader(index_path), threading.Lock()
 

@@ -93,7 +93,7 @@ class JobPorts:
         context, resources = self.context, self.resources
         index, log = resources.open_index(), resources.open_log()
         if self.cluster is not None and not resources.settings.database.is_enabled:
-            from rucket.cluster.log.history_reader import ClusterLogReader
+            from rucket.cluster.log.cluster_log_reader import ClusterLogReader
 
             log = ClusterLogReader(log, self.cluster.members)
         tasks = resources.create_tasks(1)

@@ -181,7 +181,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         monitors += _machine_monitors(settings, ports, cluster.members, repair, reencoding, copies)
     has_history = context.index.read(records_changes)
     if streams or has_history:
-        from rucket.jobs.regions.history import history_job
+        from rucket.jobs.regions.expiry import history_job
 
         conflict_ms = round(settings.geo.conflict_days * _DAY_MS)
         jobs.append(history_job(expiring.context, guard, conflict_ms))

@@ -30,7 +30,7 @@ from rucket.cluster.fragments.sibling_disks import (
 )
 from rucket.cluster.fragments.stranded_disks import StrandedDisks, stranded_devices_of
 from rucket.cluster.gc_watermark import node_watermark
-from rucket.cluster.log.history_reader import read_log_for_peers
+from rucket.cluster.log.cluster_log_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.tables.cluster import blob_address
@@ -399,7 +399,7 @@ def build_replica_repair(
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
     `is_current` returns whether this node has recently confirmed that its view of blob placement is
-    up to date (see `SurplusRemoval`).
+    up to date (see `SurplusDeletion`).
     """
     directory, index = resources.directory, resources.open_index()
     metrics = create_metrics(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.daemon.wiring.database import claim_database
+from rucket.daemon.wiring.database import register_secret
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.jobs.keys.secret_change import SecretChange
 
@@ -22,6 +22,6 @@ def build_secret_change(settings: Settings, ports: JobPorts, members: Members) -
         ports.context,
         ClusterMonitoring(cluster.node_id, files, members),
         cluster.secret_ids,
-        lambda: claim_database(settings) if settings.database.is_enabled else None,
+        lambda: register_secret(settings) if settings.database.is_enabled else None,
         directory.release_other_sealing_keys,
     )

@@ -64,7 +64,7 @@ if TYPE_CHECKING:
     from rucket.model.watermark import Watermark
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.devices.device_flags import DeviceFlags
 
 _SECONDS_PER_DAY = 24 * 60 * 60
@@ -284,18 +284,18 @@ def _build_drain(
     def is_counted(file_id: BlobId, header: bytes) -> bool:
         if ports.cluster is None:
             return False
-        from rucket.cluster.blobs import surplus_removal
+        from rucket.cluster.blobs import surplus_deletion
 
-        return surplus_removal.is_counted(
+        return surplus_deletion.is_counted(
             ports.devices.blobs, ports.cluster.members, ports.context.clock, file_id, header
         )
 
     def is_surplus(file_id: BlobId) -> bool:
         if ports.cluster is None:
             return False
-        from rucket.cluster.blobs import surplus_removal
+        from rucket.cluster.blobs import surplus_deletion
 
-        return surplus_removal.is_surplus(ports.devices.blobs, ports.cluster.members, file_id)
+        return surplus_deletion.is_surplus(ports.devices.blobs, ports.cluster.members, file_id)
 
     drains = [
         DeviceDrainer(

@@ -36,7 +36,7 @@ class SecretChange:
 
     Args:
         secret_ids: The node's secrets, starting with the secret that it uses.
-        claim_database: Stores the first secret's fingerprint in the database. This call blocks.
+        register_secret: Stores the first secret's fingerprint in the database. This call blocks.
         release: Lets the node start with only its first secret. This call blocks.
     """
 
@@ -45,13 +45,13 @@ class SecretChange:
         context: ServiceContext,
         monitoring: Monitoring,
         secret_ids: Sequence[str],
-        claim_database: Callable[[], None],
+        register_secret: Callable[[], None],
         release: Callable[[], None],
     ) -> None:
         self._context = context
         self._monitoring = monitoring
         self._secret_ids = secret_ids
-        self._claim_database = claim_database
+        self._claim_database = register_secret
         self._release = release
         self._settled_epoch: int | None = None
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.jobs.runner import Job, StepResult, until_idle
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.hlc import physical_ms_of
@@ -203,11 +203,11 @@ class GarbageCollector:
         return Hold(HoldReason.READS_OPEN, detail)
 
     async def _remove_page(self, position: bytes) -> int:
-        def find(snapshot: Snapshot) -> tuple[list[Row], removal.Permit]:
+        def find(snapshot: Snapshot) -> tuple[list[Row], blob_deletion.Permit]:
             page = snapshot.scan(Table.GARBAGE, position, None, _BATCH_SIZE)
             # Every pass sees the pinned rows again, so they are not verified until their release.
             rows = [row for row in page if row[0] not in self._pinned]
-            preload(snapshot, removal.BLOB_TABLES, (key for key, _ in rows))
+            preload(snapshot, blob_deletion.BLOB_TABLES, (key for key, _ in rows))
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
                 if problems := row_problems(snapshot, Table.GARBAGE, row):
@@ -215,7 +215,7 @@ class GarbageCollector:
                         f"the garbage list entry for blob {key.hex()}", problems[0]
                     )
             listed = (BlobId(key) for key, _ in rows)
-            permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc, self._pinned)
+            permit = blob_deletion.permit_garbage(snapshot, listed, self._horizon_hlc, self._pinned)
             return page, permit
 
         rows, permit = await self._context.index.query(find)
@@ -228,7 +228,7 @@ class GarbageCollector:
             self._failure = None
         return removed
 
-    async def _remove(self, permit: removal.Permit) -> int:
+    async def _remove(self, permit: blob_deletion.Permit) -> int:
         """Removes garbage from the devices that work. Returns the number of blobs removed."""
         context = self._context
         # A power failure must not restore rows that reference these blobs.
@@ -239,7 +239,7 @@ class GarbageCollector:
         async def remove_from(device: int) -> None:
             on_device = permits[device]
             deletion = context.tasks.run_cacheable_on_device(
-                device, removal.remove, context.blobs, on_device
+                device, blob_deletion.remove, context.blobs, on_device
             )
             try:
                 await context.tasks.await_device(device, deletion)
@@ -318,7 +318,7 @@ async def _catch_up(context: ServiceContext) -> None:
 def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
     """Returns the blobs that have no reference count and are not on the garbage list."""
     with context.index.snapshot() as snapshot:
-        return removal.filter_unknown(snapshot, blob_ids)
+        return blob_deletion.filter_unknown(snapshot, blob_ids)
 
 
 async def _remove_unreferenced(
@@ -367,9 +367,9 @@ async def _abandon(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """
     command = AbandonBlobs(new_commit_id(context), tuple(blob_ids))
     outcome = committed(await context.commits.commit(command))
-    permit = await context.index.query(removal.permit_orphans, blob_ids, outcome.hlc)
+    permit = await context.index.query(blob_deletion.permit_orphans, blob_ids, outcome.hlc)
     await context.commits.sync()  # A power failure must not undo the state in the snapshot.
-    await context.tasks.run_blocking(removal.remove, context.blobs, permit)
+    await context.tasks.run_blocking(blob_deletion.remove, context.blobs, permit)
     return len(permit.blob_ids)
 
 

@@ -17,7 +17,7 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
 from rucket.ports.jobs import JobName
@@ -85,7 +85,7 @@ class MissedDeletions:
         self._is_resumed = False
         self._unsettled: tuple[int, float] | None = None
         # For each unavailable device, the first deletions that failed and their log position.
-        self._skipped: dict[int, tuple[int, removal.Permit]] = {}
+        self._skipped: dict[int, tuple[int, blob_deletion.Permit]] = {}
         self._retried_s = context.clock.monotonic_s()
 
     def job(self) -> Job:
@@ -108,7 +108,7 @@ class MissedDeletions:
         if not entries:
             await self._save_position(applied)
             return no_work(INTERVAL_S)
-        permit = await tasks.run_blocking(removal.permit_collected, entries)
+        permit = await tasks.run_blocking(blob_deletion.permit_collected, entries)
         parts = permit.by_device(context.blobs.device_of)
 
         async def remove_from(device: int) -> None:
@@ -130,9 +130,9 @@ class MissedDeletions:
         pause_s = min(context.clock.monotonic_s() - started_s, _STEP_PAUSE_S_MAX)
         return StepResult(INTERVAL_S if self._position == applied else pause_s, len(entries))
 
-    async def _remove(self, device: int, permit: removal.Permit) -> None:
+    async def _remove(self, device: int, permit: blob_deletion.Permit) -> None:
         tasks, blobs = self._context.tasks, self._context.blobs
-        deletion = tasks.run_cacheable_on_device(device, removal.remove, blobs, permit)
+        deletion = tasks.run_cacheable_on_device(device, blob_deletion.remove, blobs, permit)
         await tasks.await_device(device, deletion)
 
     async def _return_to_skipped_records(self) -> None:

@@ -102,7 +102,7 @@ class RegionHandshake(Record, frozen=True):
             that it accepts. This is 0 if the region's release does not report it.
         authorization_epoch: the timestamp of the region's last change to a user, policy or bucket.
             This is 0 if the region's release or cluster version does not record it.
-        claimed: the requester's log position when it last reported a permission change.
+        announced: the requester's log position when it last reported a permission change.
         position_hlc: the timestamp of this region's stream position for the requester. Unlike
             `told`, it is not lowered by pending versions. This is 0 if the release omits it.
         root_key_checksum: identifies the region's root key. Empty if the release omits it.
@@ -123,7 +123,7 @@ class RegionHandshake(Record, frozen=True):
     replicated: dict[str, Hlc] | None = None
     cluster_version: int = 0
     authorization_epoch: Hlc = 0
-    claimed: StreamPosition | None = None
+    announced: StreamPosition | None = None
     position_hlc: Hlc = 0
     root_key_checksum: bytes = b""
     confirmed_hlc: Hlc = 0

@@ -3,8 +3,8 @@
 Every request between regions passes `require_supported_region`. The client checks the peer's
 handshake before it sends anything else (`rucket.net.regions.region_client`). A request does not
 carry its sender's version, so the server checks the version that the replication stream has
-recorded (`rucket.service.geo.receiving.admission`). All other code can therefore assume that a peer
-has at least `OLDEST_REGION_VERSION`.
+recorded (`rucket.service.geo.receiving.acceptance`). All other code can therefore assume that a
+peer has at least `OLDEST_REGION_VERSION`.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ import msgspec
 from rucket.cluster.log.awaited_nodes import AWAITED_NODES_FILE
 from rucket.database.batches import encode_batch
 from rucket.database.binding import CANCEL_ADVICE, ID_SIZE_BYTES, require_owner, write_binding
-from rucket.database.history import require_active
+from rucket.database.rollback_detection import require_active
 from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.model import layout
 from rucket.model.encoding.decoders import msgpack_decoder

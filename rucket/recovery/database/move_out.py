@@ -19,8 +19,8 @@ from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.database.binding import ID_SIZE_BYTES, read_binding
 from rucket.database.completeness import require_all_rows
-from rucket.database.history import RolledBackError, contains, require_active
 from rucket.database.local_copy import local_mark
+from rucket.database.rollback_detection import RolledBackError, contains, require_active
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
 from rucket.model import layout
 from rucket.model.errors import ConfigurationError

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.database.binding import ID_SIZE_BYTES, write_binding
 from rucket.database.completeness import require_complete
-from rucket.database.history import contains
+from rucket.database.rollback_detection import contains
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import Mark, Status, stored_key
 from rucket.ports.index import Table

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.database.binding import read_binding
 from rucket.database.completeness import require_complete
-from rucket.database.history import CheckedReader
 from rucket.database.reads.remote_reader import RemoteIndexReader
+from rucket.database.rollback_detection import CheckedReader
 from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify import CLUSTER_REPAIRS, check_devices, check_small_files
 from rucket.recovery.verify_index import IndexCheck

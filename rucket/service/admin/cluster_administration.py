@@ -329,7 +329,7 @@ async def remove_node(
         departed = _departed(context)
         await _require_safe_to_destroy(context, name, departed)
         if not is_planned:
-            await _claim_removal(context, present[name], departed)
+            await _reserve_removal(context, present[name], departed)
     share = repair_backlog.moved_share(remaining)
     reencoding = reencoding_for(context, remaining)
     if not is_planned:
@@ -364,7 +364,7 @@ async def _require_safe_to_destroy(
         )
 
 
-async def _claim_removal(
+async def _reserve_removal(
     context: GatewayContext, node: ClusterNode, departed: Collection[str]
 ) -> None:
     """Marks a node as leaving, and confirms that no other removal began during the safety check.

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final
 from rucket.ports.monitoring import Problem, Runbook, Severity
 from rucket.service.identity.namesakes import describe_namesake
 from rucket.service.settings_checks.settings_guard import guard_of
-from rucket.service.settings_checks.settings_standing import CHANGE_S_MAX
+from rucket.service.settings_standing import CHANGE_S_MAX
 from rucket.state.keys.shared_settings import SEALING_KEY, encrypts_data, kms_key_name, kms_setting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rucket.service.context import ServiceContext
-    from rucket.service.settings_checks.settings_standing import Standing
+    from rucket.service.settings_standing import Standing
 
 SETTINGS_DIFFER: Final = "RucketSettingsDiffer"
 

@@ -1,7 +1,7 @@
 """Keeps the last node that has undelivered events from being destroyed.
 
 Events wait in the log. A node that joined from a checkpoint lacks the older records, and fetches
-them from other nodes (`rucket.cluster.log.history_reader`).
+them from other nodes (`rucket.cluster.log.cluster_log_reader`).
 """
 
 from __future__ import annotations

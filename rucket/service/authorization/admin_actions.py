@@ -72,11 +72,11 @@ def require_network(remote: str, networks: Sequence[Network]) -> None:
         AccessDenied: The client is outside the networks or has no IP address.
     """
     host = remote.rpartition(":")[0]
-    if not _admits(networks, host):
+    if not _allows(networks, host):
         raise AccessDenied(f"The admin API does not accept requests from {host}. {_NETWORK_ADVICE}")
 
 
-def _admits(networks: Sequence[Network], host: str) -> bool:
+def _allows(networks: Sequence[Network], host: str) -> bool:
     return not networks or is_within(host, networks)
 
 
@@ -100,7 +100,7 @@ def admin_resource(action: str, bucket: str) -> str:
 def decide_admin_action(settings: ServiceSettings, access: Access, bucket: str = "") -> Decision:
     """Decides whether an ``admin:`` action is allowed, on the named bucket if it concerns one."""
     decision = decide_admin_policies(settings, access, bucket)
-    if decision.is_allowed and not _admits(settings.admin_networks, _host_of(access)):
+    if decision.is_allowed and not _allows(settings.admin_networks, _host_of(access)):
         return Decision(is_allowed=False, reason=Reason.OUTSIDE_ADMIN_NETWORKS)
     return decision
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import OperatingError
 from rucket.ports.spans import CURRENT_SPAN, shared_span
 
@@ -137,7 +137,7 @@ class BlobBatcher:
             device = self._blobs.device_of(blob_id)
             try:
                 await self._tasks.run_cacheable_on_device(
-                    device, removal.remove_unpublished, self._blobs, [blob_id]
+                    device, blob_deletion.remove_unpublished, self._blobs, [blob_id]
                 )
             except OperatingError as error:
                 _logger.warning("cannot remove an orphaned blob at the moment: %s", error)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import OperatingError
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ BARRIER_S_MAX: Final = 2.0
 
 async def permit_peer_deletion(
     context: ServiceContext, blob_ids: Sequence[BlobId]
-) -> removal.Permit:
+) -> blob_deletion.Permit:
     """Permits the deletion of the requested blobs, except those that the index still references.
 
     If the node cannot bring its index up to date, it deletes all requested blobs. This is necessary
@@ -26,11 +26,11 @@ async def permit_peer_deletion(
     the references.
     """
     assert context.cluster is not None, "only nodes of a cluster have peers"
-    permit = await context.index.look_up(removal.permit_peer_request, blob_ids)
+    permit = await context.index.look_up(blob_deletion.permit_peer_request, blob_ids)
     if len(permit.blob_ids) == len(blob_ids):
         return permit
     try:
         await context.tasks.within(BARRIER_S_MAX, context.cluster.read_barrier())
     except (OperatingError, TimeoutError):
-        return removal.permit_peer_request(None, blob_ids)
-    return await context.index.look_up(removal.permit_peer_request, blob_ids)
+        return blob_deletion.permit_peer_request(None, blob_ids)
+    return await context.index.look_up(blob_deletion.permit_peer_request, blob_ids)

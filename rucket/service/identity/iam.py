@@ -218,7 +218,7 @@ def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityW
     """
     account_id, _, name = user.name.partition("/")
     with context.index.snapshot() as snapshot:
-        user_ids = links.claimants(snapshot, account_id, links.USER, name)
+        user_ids = links.name_requesters(snapshot, account_id, links.USER, name)
         conflicting = [
             find_user_by_id(snapshot, each) for each in user_ids if each != user.canonical_id
         ]

@@ -104,7 +104,7 @@ def _pin_conflicting_names(context: ServiceContext, found: ResolvedRecord) -> li
     suffixes permanent. Otherwise, another record would take over the name when `found` gives it up.
     """
     with context.index.snapshot() as snapshot:
-        record_ids = links.claimants(snapshot, found.account_id, found.type, found.name)
+        record_ids = links.name_requesters(snapshot, found.account_id, found.type, found.name)
         conflicting = [
             find_record(snapshot, each) for each in record_ids if each != found.record_id
         ]

@@ -18,7 +18,7 @@ from rucket.policy.requester import Identity, NamedPolicy
 from rucket.service.authorization.managed_policies import DENY_ALL, MANAGED_POLICIES
 from rucket.state.declarations import chosen_limit
 from rucket.state.iam import kinds
-from rucket.state.iam.holders import Holder, claim_of_user
+from rucket.state.iam.holders import Holder, requested_name_of
 from rucket.state.iam.kinds import is_built_in, values_of
 from rucket.state.iam.legacy_grants import legacy_digest
 from rucket.state.iam.lookups import find_record, find_referenced
@@ -50,8 +50,8 @@ def identity_of_user(
         inline, policy_ids, group_ids = [], limit.policy_ids, limit.group_ids
     granted = granted_by(cache, snapshot, policy_ids, group_ids)
     boundary = _boundary(cache, snapshot, USER_BOUNDARY.get(snapshot, user_id))
-    requested, claimed_hlc = claim_of_user(snapshot, user_id) or (iam.name, 0)
-    name, holder = Name(account_id, "user", iam.name), Holder(user_id, claimed_hlc)
+    requested, named_hlc = requested_name_of(snapshot, user_id) or (iam.name, 0)
+    name, holder = Name(account_id, "user", iam.name), Holder(user_id, named_hlc)
     return Identity(
         user_id,
         iam.path,
@@ -70,7 +70,7 @@ def identity_of_role(
     policies = _record_policies(cache, snapshot, role)
     name, holder = (
         Name(role.account_id, "role", role.name),
-        Holder(role.record_id, role.claimed_hlc),
+        Holder(role.record_id, role.named_hlc),
     )
     digest = legacy_digest(snapshot, name, holder)
     return Identity(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
 from rucket.service.identity.users import derived_account_id, is_user
-from rucket.service.settings_checks.settings_standing import standing_of
+from rucket.service.settings_standing import standing_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.configured_accounts import CONFIGURED_ACCOUNT, ConfiguredAccount
 from rucket.state.keys.shared_settings import SEALING_KEY

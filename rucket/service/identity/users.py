@@ -24,7 +24,7 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
-from rucket.service.settings_checks.settings_standing import standing_of
+from rucket.service.settings_standing import standing_of
 from rucket.state.access.access_effects import key_grant_hlcs
 from rucket.state.credentials.service_keys import ServiceKey, find_service_key
 from rucket.state.grants.dependencies import first_key_hlcs

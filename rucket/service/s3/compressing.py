@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import zstandard
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.buckets.compression import COMPRESSION, should_compress
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.objects.encryption import hides_content
@@ -365,7 +365,7 @@ class CompressingSink:
             if writer is not None:
                 writer.abort()
         blob_ids = [BlobId(extent.blob_id) for extent in self.extents]
-        removal.remove_unpublished(self._context.blobs, blob_ids)
+        blob_deletion.remove_unpublished(self._context.blobs, blob_ids)
 
     def _add(self, frame: bytes, plain_bytes: int) -> None:
         if self._compressed is not None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import msgspec
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
@@ -212,4 +212,4 @@ class _ExtentCopy:
         if self._writer is not None:
             self._writer.abort()
         if self.blob_id is not None:
-            removal.remove_unpublished(self._blobs, [self.blob_id])
+            blob_deletion.remove_unpublished(self._blobs, [self.blob_id])

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 import msgspec
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import (
     DeviceUnavailableError,
     EntityTooLarge,
@@ -331,10 +331,10 @@ async def discard(context: ServiceContext, content: Content) -> None:
 
 
 async def _discard(context: ServiceContext, blob_ids: Sequence[BlobId]) -> None:
-    permit = await context.index.look_up(removal.permit_uncommitted, blob_ids)
+    permit = await context.index.look_up(blob_deletion.permit_uncommitted, blob_ids)
     for device, part in permit.by_device(context.blobs.device_of).items():
         await _await_removal(
-            context.tasks.run_cacheable_on_device(device, removal.remove, context.blobs, part)
+            context.tasks.run_cacheable_on_device(device, blob_deletion.remove, context.blobs, part)
         )
 
 
@@ -550,7 +550,7 @@ class _BlobSink:
         if self._writer is not None:
             self._writer.abort()
         if self.blob_id is not None:
-            removal.remove_unpublished(self._blobs, [self.blob_id])
+            blob_deletion.remove_unpublished(self._blobs, [self.blob_id])
 
 
 def entity_tag(md5: bytes, encryption: bytes | None, random: Random) -> str:

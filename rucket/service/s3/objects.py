@@ -30,11 +30,11 @@ from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionN
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.data.open_readers import LongRead
 from rucket.service.data.reading import ByteSpan, ContentStream, Piece, open_content
-from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
 from rucket.service.s3.kept_keys import keep_distinct
 from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits, has_quota
+from rucket.service.s3.reauthorization import WritePlan, reauthorize
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
@@ -51,8 +51,8 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.s3.admission import Admission
     from rucket.service.s3.ingest import ChecksummedPayload
+    from rucket.service.s3.reauthorization import AuthorizedState
 
 OPEN_ATTEMPTS_MAX = 5
 DELETES_IN_FLIGHT_MAX = 64
@@ -143,7 +143,7 @@ async def put_object(
     payload: ChecksummedPayload,
     condition: WriteCondition,
     encryption: ObjectEncryption | None = None,
-    admission: Admission | None = None,
+    authorized: AuthorizedState | None = None,
 ) -> StoredObject:
     """Creates a new current version of an object. Durable on return.
 
@@ -153,7 +153,7 @@ async def put_object(
             depend on the data.
         payload: The body, which must not have been read yet.
         encryption: The request's encryption, or None for the server default.
-        admission: Lets `apply` confirm that the authorization is still current.
+        authorized: Lets `apply` confirm that the authorization is still current.
 
     Raises:
         NoSuchBucket, NoSuchKey, PreconditionFailed, QuotaExceeded: `apply` rejected the write.
@@ -200,13 +200,13 @@ async def put_object(
         condition=condition,
         bucket_name=bucket.name,
         versioning=bucket.versioning,
-        authorization_epoch=0 if admission is None else admission.epoch,
+        authorization_epoch=0 if authorized is None else authorized.epoch,
     )
     try:
         result = await commit_new_blobs(context, command, ingested.content)
-        if admission is not None and result == STALE_AUTHORIZATION:
+        if authorized is not None and result == STALE_AUTHORIZATION:
             plan = WritePlan(bucket, metadata, encryption)
-            bucket, command = await readmit(context, admission, plan, command)
+            bucket, command = await reauthorize(context, authorized, plan, command)
             result = await commit_new_blobs(context, command, command.content)
         outcome = committed(result)
     except PreconditionFailed as error:

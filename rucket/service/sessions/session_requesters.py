@@ -21,7 +21,7 @@ from rucket.service.identity.users import find_credentials
 from rucket.service.sessions.revocation import revocations_of, user_id_of
 from rucket.service.sessions.tokens import KeyOrigin
 from rucket.service.settings_checks.settings_guard import guard_of
-from rucket.service.settings_checks.settings_standing import unavailable_setting
+from rucket.service.settings_standing import unavailable_setting
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext

@@ -39,7 +39,7 @@ from rucket.service.sessions.web_tokens import (
     subject_of,
 )
 from rucket.service.settings_checks.settings_guard import guard_of
-from rucket.service.settings_checks.settings_standing import unavailable_setting
+from rucket.service.settings_standing import unavailable_setting
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import client_ids_of, find_by_name
 

@@ -13,7 +13,7 @@ from rucket.ports.commits import Commits
 from rucket.service.identity.namesakes import find_namesakes, has_unrecorded_removal
 from rucket.service.settings_checks.key_evidence import is_sealing_key_disproved
 from rucket.service.settings_checks.kms_key_check import KmsKeyCheck
-from rucket.service.settings_checks.settings_standing import (
+from rucket.service.settings_standing import (
     public_name,
     standing_of,
     unavailable_setting,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.ports.index import IndexReader, RecordingReader, Snapshot
     from rucket.service.context import ConfiguredUser, ServiceContext
-    from rucket.service.settings_checks.settings_standing import Standing
+    from rucket.service.settings_standing import Standing
 
 _POLL_S: Final = 0.1
 _POLLS_MAX: Final = 30

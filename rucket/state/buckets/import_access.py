@@ -14,7 +14,7 @@ from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
 from rucket.state.regions.restore_notes import is_restored_region
-from rucket.state.replay_versions import ADMISSION_VERSION, ARRIVALS_VERSION, IMPORTS_VERSION
+from rucket.state.replay_versions import ARRIVALS_VERSION, IMPORTS_VERSION, OLD_STATE_CHECKS_VERSION
 from rucket.state.rows import (
     JOINED_REGION_NAME,
     find_bucket,
@@ -98,7 +98,9 @@ def importing_region(snapshot: Snapshot) -> str:
     if joined := snapshot.get(Table.META, JOINED_REGION_NAME):
         return joined.decode()
     is_restored = is_restored_region(snapshot)
-    return "restored" if is_restored and cluster_version(snapshot) >= ADMISSION_VERSION else ""
+    return (
+        "restored" if is_restored and cluster_version(snapshot) >= OLD_STATE_CHECKS_VERSION else ""
+    )
 
 
 def ownership_refusal(bucket: BucketInfo, key: str, version: ObjectMetadata) -> Rejected | None:

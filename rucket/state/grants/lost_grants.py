@@ -36,7 +36,7 @@ def document_timestamps(state: BucketState | None, names: Iterable[str]) -> set[
     if state is None or state.bucket is None:
         return set()
     # Deleting and recreating a bucket removes its documents without changing their timestamps.
-    # The bucket's own timestamp may come from a merge, and then no region would claim the grant.
+    # The bucket's own timestamp may come from a merge, and then no region would announce the grant.
     removed_hlc = removed_hlc_of(state, state.bucket)
     return {max(state.changed.get(each, 0), removed_hlc) for each in names}
 

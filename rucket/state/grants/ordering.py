@@ -13,7 +13,7 @@ A further key or a new secret is not a grant. It authenticates a user, whose own
 A grant whose request names its dependencies is pending in every region, including its own, until
 they have arrived (`rucket.state.grants.dependencies`). The grants of earlier releases and of
 declarations have no request. They are released when the region that made them has delivered the
-object changes that preceded them. If no region has claimed such a grant, every region must have
+object changes that preceded them. If no region has announced such a grant, every region must have
 delivered all changes up to its time, and the grant must not be pending in any of them. If an
 awaited region loses changes or is removed, the grant stays pending
 (`rucket.state.grants.lost_grants`).
@@ -269,13 +269,13 @@ def _with_progress(
         if stored.dependencies is not None:
             awaited += still_awaited(stored, grant.bucket, progress, snapshot)
             continue
-        claims = (
+        announcements = (
             AwaitedChange(stored.hlc, region, each.prerequisites[stored.hlc])
             for region, each in progress.items()
             if stored.hlc in each.prerequisites
         )
         # Two regions can use the same timestamp, and then the later prerequisite counts.
-        change = max([stored, *claims], key=lambda each: (each.needs_hlc, each.region))
+        change = max([stored, *announcements], key=lambda each: (each.needs_hlc, each.region))
         if change.region:
             behind = [change.region] if complete.get(change.region, 0) < change.needs_hlc else []
             relays = []

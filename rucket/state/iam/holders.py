@@ -19,21 +19,21 @@ class Holder(NamedTuple):
     """An IAM user or role, and the time at which it got its name."""
 
     holder_id: str
-    claimed_hlc: int
+    named_hlc: int
 
 
 def find_holder(snapshot: Snapshot, name: Name) -> Holder | None:
     """Looks up an IAM user or role by name, ignoring case."""
     if name.type == RecordType.ROLE:
         role = find_by_name(snapshot, name.account_id, RecordType.ROLE, name.name)
-        return None if role is None else Holder(role.record_id, role.claimed_hlc)
+        return None if role is None else Holder(role.record_id, role.named_hlc)
     user = find_user(snapshot, qualified_user_name(name.account_id, name.name))
     if user is None:
         return None
     return Holder(user.canonical_id, requested_user_name(snapshot, user)[1])
 
 
-def claim_of_user(snapshot: Snapshot, user_id: str) -> tuple[str, int] | None:
+def requested_name_of(snapshot: Snapshot, user_id: str) -> tuple[str, int] | None:
     """Returns `requested_user_name` for the IAM user with this ID, or None."""
     user = find_iam_user_by_id(snapshot, user_id)
     return None if user is None else requested_user_name(snapshot, user)

@@ -11,7 +11,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.iam import kinds, links
 from rucket.state.iam.kinds import values_of
 from rucket.state.iam.links import Link, links_to, name_link, replace_links
-from rucket.state.iam.lookups import find_claim
+from rucket.state.iam.lookups import find_as_requested
 from rucket.state.iam.user_facts import MEMBERSHIP, USER_ATTACHMENT, USER_BOUNDARY, USER_NAME
 from rucket.state.regions.entities import find_entity, purge_entity
 from rucket.state.replay_versions import IAM_VERSION
@@ -56,14 +56,14 @@ def links_of_user(snapshot: Snapshot, user: User | None) -> list[Link]:
 
 def links_of_record(snapshot: Snapshot, record_id: str) -> list[Link]:
     """Computes the IAM_LINKS entries that an IAM record should have."""
-    found = find_claim(snapshot, record_id)
+    found = find_as_requested(snapshot, record_id)
     if found is None or found.is_deleted:
         return []
     member = f"{found.type}/{record_id}"
     policy_ids = values_of(snapshot, kinds.ATTACHMENT, record_id)
     boundary = kinds.BOUNDARY.get(snapshot, record_id)
     return [
-        name_link(found.account_id, found.type, found.name, found.claimed_hlc, record_id),
+        name_link(found.account_id, found.type, found.name, found.named_hlc, record_id),
         Link("", links.OWNED, found.root_id, member),
         *_policy_links(found.account_id, member, policy_ids, boundary),
     ]

@@ -74,7 +74,7 @@ def record_upgraded_regions(hlc: int, transaction: Transaction) -> None:
 def legacy_digest(snapshot: Snapshot, name: Name, holder: Holder) -> str | None:
     """Returns the digest of a holder's legacy grants, or None if the holder can have none."""
     until_hlc = legacy_until_hlc(snapshot)
-    if until_hlc is not None and holder.claimed_hlc >= until_hlc:
+    if until_hlc is not None and holder.named_hlc >= until_hlc:
         return None
     return _digest(snapshot, name, holder.holder_id)
 

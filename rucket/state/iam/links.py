@@ -90,15 +90,15 @@ _NUMBER: Final = Codec(int)
 _TEXT: Final = Codec(str)
 
 
-def name_link(account_id: str, owner_type: str, name: str, claimed_hlc: int, owner_id: str) -> Link:
+def name_link(account_id: str, owner_type: str, name: str, named_hlc: int, owner_id: str) -> Link:
     """Builds the link that claims a name for a user or record.
 
     Names are case-insensitive, and the earliest claim sorts first.
     """
-    return Link(account_id, _NAME + owner_type, name.lower(), f"{claimed_hlc:020}/{owner_id}")
+    return Link(account_id, _NAME + owner_type, name.lower(), f"{named_hlc:020}/{owner_id}")
 
 
-def claimants(snapshot: Snapshot, account_id: str, owner_type: str, name: str) -> list[str]:
+def name_requesters(snapshot: Snapshot, account_id: str, owner_type: str, name: str) -> list[str]:
     """Returns the IDs of the users or records that claim a name, starting with the earliest."""
     links = links_to(snapshot, account_id, _NAME + owner_type, name.lower())
     return [link.owner_id for link in links]

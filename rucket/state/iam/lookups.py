@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.state.iam import kinds
 from rucket.state.iam.kinds import RecordType, values_of
-from rucket.state.iam.links import claimants
+from rucket.state.iam.links import name_requesters
 from rucket.state.iam.user_facts import DELETION, USER_TAG
 from rucket.state.regions.entities import find_entity
 
@@ -33,7 +33,7 @@ class ResolvedRecord(NamedTuple):
     """The current state of a record.
 
     Attributes:
-        claimed_hlc: The time at which the record was given its name.
+        named_hlc: The time at which the record was given its name.
         is_deleted: Whether the record or its account has been deleted.
         is_usable: Whether a role or provider may be used to sign in. Policies refer to roles and
             providers by name. A role that was renamed after a name conflict is unusable, because
@@ -47,7 +47,7 @@ class ResolvedRecord(NamedTuple):
     name: str
     path: str
     created_hlc: int
-    claimed_hlc: int
+    named_hlc: int
     is_deleted: bool
     is_usable: bool
 
@@ -57,7 +57,7 @@ class ResolvedRecord(NamedTuple):
         return f"arn:aws:iam::{self.account_id}:{self.type}{self.path}{self.name}"
 
 
-def find_claim(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
+def find_as_requested(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     """Returns a record under its requested name, even if it was deleted or lost a name conflict.
 
     Returns None if the record is unknown, for example because it has not been replicated yet.
@@ -66,10 +66,10 @@ def find_claim(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     if entity is None or entity.value is None:
         return None
     record = kinds.RECORD.codec.decode(entity.value)
-    name, claimed_hlc = record.name, entity.hlc
+    name, named_hlc = record.name, entity.hlc
     renamed = find_entity(snapshot, kinds.NAME.key(record_id))
     if renamed is not None and renamed.value is not None:
-        name, claimed_hlc = kinds.NAME.codec.decode(renamed.value), renamed.hlc
+        name, named_hlc = kinds.NAME.codec.decode(renamed.value), renamed.hlc
     is_deleted = bool(kinds.DELETED.get(snapshot, record_id)) or is_account_deleted(
         snapshot, record, entity.hlc
     )
@@ -82,7 +82,7 @@ def find_claim(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
         name,
         (kinds.PATH.get(snapshot, record_id) if is_group else None) or record.path,
         entity.hlc,
-        claimed_hlc,
+        named_hlc,
         is_deleted,
         is_usable=not is_deleted and (is_group or name == record.name),
     )
@@ -102,10 +102,10 @@ def find_record(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
 
 def find_referenced(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     """Like `find_record`, but also returns a deleted record, which another region may still use."""
-    found = find_claim(snapshot, record_id)
+    found = find_as_requested(snapshot, record_id)
     if found is None or found.is_deleted:
         return found
-    if claimants(snapshot, found.account_id, found.type, found.name)[:1] == [record_id]:
+    if name_requesters(snapshot, found.account_id, found.type, found.name)[:1] == [record_id]:
         return found
     name = f"{found.name[: NAME_LENGTH_MAX[found.type] - len(record_id) - 1]}-{record_id}"
     return found._replace(name=name, is_usable=False)
@@ -115,8 +115,8 @@ def find_by_name(
     snapshot: Snapshot, account_id: str, record_type: RecordType, name: str
 ) -> ResolvedRecord | None:
     """Looks up a record by name, ignoring case."""
-    if record_ids := claimants(snapshot, account_id, record_type, name):
-        return find_claim(snapshot, record_ids[0])
+    if record_ids := name_requesters(snapshot, account_id, record_type, name):
+        return find_as_requested(snapshot, record_ids[0])
     found = find_record(snapshot, name.rpartition("-")[2].upper()) if "-" in name else None
     wanted = account_id, record_type, name.lower()
     if found is not None and (found.account_id, found.type, found.name.lower()) == wanted:

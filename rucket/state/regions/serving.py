@@ -32,12 +32,12 @@ class Closure(Record, frozen=True):
 
     Attributes:
         reason: The value of a `Reason`.
-        claimed_hlc: The newest timestamp in a peer's report that has revealed the old state.
+        announced_hlc: The newest timestamp in a peer's report that has revealed the old state.
     """
 
     reason: str
     closed_ms: int
-    claimed_hlc: Hlc = 0
+    announced_hlc: Hlc = 0
 
 
 class Opening(Record, frozen=True):

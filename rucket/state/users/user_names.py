@@ -59,7 +59,7 @@ def with_fallback_name(snapshot: Snapshot, user: User) -> User:
 
 
 def _resolve_name_conflict(account_id: str, name: str, transaction: Transaction) -> None:
-    user_ids = links.claimants(transaction, account_id, links.USER, name)
+    user_ids = links.name_requesters(transaction, account_id, links.USER, name)
     users = [user for user_id in user_ids if (user := _find(transaction, user_id)) is not None]
     holder = find_user(transaction, qualified_user_name(account_id, name))
     if holder is not None and holder.canonical_id not in user_ids:
@@ -68,9 +68,9 @@ def _resolve_name_conflict(account_id: str, name: str, transaction: Transaction)
         users.append(holder)  # The holder predates the links.
         users.sort(key=lambda user: (requested_user_name(transaction, user)[1], user.canonical_id))
     for user in users[1:]:
-        claimed_hlc = requested_user_name(transaction, user)[1]
+        named_hlc = requested_user_name(transaction, user)[1]
         renamed = with_fallback_name(transaction, user)
-        clash = Register(claimed_hlc, detail=renamed.name)
+        clash = Register(named_hlc, detail=renamed.name)
         put_register(
             transaction, RegisterKind.USER_CLASH, qualified_user_name(account_id, name), clash
         )

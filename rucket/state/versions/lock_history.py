@@ -31,7 +31,7 @@ RETENTION: Final = "retention"
 LEGAL_HOLD: Final = "legal_hold"
 
 _PREFIX: Final = "/lock/"
-_CLAIM: Final = _PREFIX + "retention/"
+_ENTRY: Final = _PREFIX + "retention/"
 _BYPASSED: Final = _PREFIX + "bypassed"
 _HELD: Final = _PREFIX + "held"
 _RELEASED: Final = _PREFIX + "released"
@@ -41,7 +41,7 @@ _UNCHECKED: Final = _PREFIX + "unchecked"
 _DIGITS_MAX: Final = 19
 
 
-class Claim(NamedTuple):
+class RetentionEntry(NamedTuple):
     """A retention and the time at which it was set. An empty mode removes the retention."""
 
     hlc: int
@@ -53,13 +53,13 @@ class LockHistory(NamedTuple):
     """Every lock that a version has had.
 
     Attributes:
-        claims: The retentions that no later retention of the same mode covers, oldest first.
+        entries: The retentions that no later retention of the same mode covers, oldest first.
         bypassed_hlc: A bypass has lifted the governance retentions up to this timestamp.
         held_hlc: The last time that a legal hold was placed.
         released_hlc: The legal holds up to this timestamp have been released.
     """
 
-    claims: tuple[Claim, ...] = ()
+    entries: tuple[RetentionEntry, ...] = ()
     bypassed_hlc: int = 0
     held_hlc: int = 0
     released_hlc: int = 0
@@ -72,15 +72,15 @@ class LockHistory(NamedTuple):
     @property
     def has_locks(self) -> bool:
         """Whether the version has ever been locked."""
-        return bool(self.held_hlc) or any(claim.mode for claim in self.claims)
+        return bool(self.held_hlc) or any(entry.mode for entry in self.entries)
 
-    def in_force(self, now_ms: int) -> list[Claim]:
+    def in_force(self, now_ms: int) -> list[RetentionEntry]:
         """Returns the retentions that have neither expired nor been bypassed."""
-        return _in_force(self.claims, now_ms, self.bypassed_hlc)
+        return _in_force(self.entries, now_ms, self.bypassed_hlc)
 
     def bypassed(self) -> LockHistory:
         """Returns the history after a bypass of all its retentions."""
-        return self.merged(LockHistory(bypassed_hlc=self.claims[-1].hlc)) if self.claims else self
+        return self.merged(LockHistory(bypassed_hlc=self.entries[-1].hlc)) if self.entries else self
 
     def released(self) -> LockHistory:
         """Returns the history after the release of its legal hold."""
@@ -90,7 +90,7 @@ class LockHistory(NamedTuple):
         """Returns the union of two histories."""
         bypassed_hlc = max(self.bypassed_hlc, other.bypassed_hlc)
         return LockHistory(
-            _reduced((*self.claims, *other.claims), bypassed_hlc),
+            _reduced((*self.entries, *other.entries), bypassed_hlc),
             bypassed_hlc,
             max(self.held_hlc, other.held_hlc),
             max(self.released_hlc, other.released_hlc),
@@ -130,13 +130,13 @@ def has_locks(metadata: ObjectMetadata) -> bool:
 def lock_history(metadata: ObjectMetadata) -> LockHistory:
     """Decodes the history of a version's locks."""
     changed = change_timestamps(metadata)
-    claims = [claim for name, hlc in changed.items() if (claim := _decode_claim(name, hlc))]
+    entries = [entry for name, hlc in changed.items() if (entry := _decode_entry(name, hlc))]
     bypassed_hlc, changed_hlc = changed.get(_BYPASSED, 0), changed.get(RETENTION, 0)
-    if changed_hlc > max((claim.hlc for claim in claims), default=0):
-        claims.append(_claim_of(metadata.retention, changed_hlc))
+    if changed_hlc > max((entry.hlc for entry in entries), default=0):
+        entries.append(_entry_of(metadata.retention, changed_hlc))
         bypassed_hlc = max(bypassed_hlc, changed_hlc - 1)
-    elif not claims and metadata.retention is not None:
-        claims.append(_claim_of(metadata.retention, metadata.hlc))
+    elif not entries and metadata.retention is not None:
+        entries.append(_entry_of(metadata.retention, metadata.hlc))
     held_hlc, released_hlc = changed.get(_HELD, 0), changed.get(_RELEASED, 0)
     changed_hlc = changed.get(LEGAL_HOLD, 0)
     if changed_hlc <= changed.get(_HOLD_CHANGED, 0):
@@ -145,7 +145,7 @@ def lock_history(metadata: ObjectMetadata) -> LockHistory:
         held_hlc = changed_hlc
     else:
         released_hlc = changed_hlc
-    return LockHistory(_reduced(claims, bypassed_hlc), bypassed_hlc, held_hlc, released_hlc)
+    return LockHistory(_reduced(entries, bypassed_hlc), bypassed_hlc, held_hlc, released_hlc)
 
 
 def with_lock_history(metadata: ObjectMetadata, locks: LockHistory) -> ObjectMetadata:
@@ -160,8 +160,8 @@ def with_lock_history(metadata: ObjectMetadata, locks: LockHistory) -> ObjectMet
     }
     shown = replace(metadata, retention=_shown_retention(locks), legal_hold=locks.is_held)
     implied = lock_history(_with_changed(shown, changed))
-    if (implied.claims, implied.bypassed_hlc) != (locks.claims, locks.bypassed_hlc):
-        changed |= {f"{_CLAIM}{each.mode}/{each.until_ms}": each.hlc for each in locks.claims}
+    if (implied.entries, implied.bypassed_hlc) != (locks.entries, locks.bypassed_hlc):
+        changed |= {f"{_ENTRY}{each.mode}/{each.until_ms}": each.hlc for each in locks.entries}
         changed[_BYPASSED] = locks.bypassed_hlc
     if (implied.held_hlc, implied.released_hlc) != (locks.held_hlc, locks.released_hlc):
         changed[_HELD], changed[_RELEASED] = locks.held_hlc, locks.released_hlc
@@ -174,7 +174,7 @@ def lock_attribute_of(name: str) -> str | None:
     if name in (LEGAL_HOLD, _HELD, _RELEASED, _HOLD_CHANGED, mirror_mark(LEGAL_HOLD)):
         return LEGAL_HOLD
     is_retention = name in (RETENTION, _BYPASSED, mirror_mark(RETENTION))
-    return RETENTION if is_retention or name.startswith(_CLAIM) else None
+    return RETENTION if is_retention or name.startswith(_ENTRY) else None
 
 
 def mirror_mark(attribute: str) -> str:
@@ -188,8 +188,8 @@ def without_lifting(metadata: ObjectMetadata, attributes: Collection[str]) -> Ob
         return metadata
     locks, changed = lock_history(metadata), dict(change_timestamps(metadata))
     if RETENTION in attributes:
-        locks = locks._replace(claims=tuple(locks.in_force(0)), bypassed_hlc=0)
-        changed[RETENTION] = max((claim.hlc for claim in locks.claims), default=0)
+        locks = locks._replace(entries=tuple(locks.in_force(0)), bypassed_hlc=0)
+        changed[RETENTION] = max((entry.hlc for entry in locks.entries), default=0)
     if LEGAL_HOLD in attributes:
         locks = locks._replace(held_hlc=locks.held_hlc if locks.is_held else 0, released_hlc=0)
         changed[LEGAL_HOLD] = locks.held_hlc
@@ -201,7 +201,7 @@ def without_lifting(metadata: ObjectMetadata, attributes: Collection[str]) -> Ob
 
 def with_retention(locks: LockHistory, retention: Retention | None, hlc: int) -> LockHistory:
     """Returns a history with a new retention. Earlier retentions stay in force."""
-    return locks.merged(LockHistory((_claim_of(retention, hlc),)))
+    return locks.merged(LockHistory((_entry_of(retention, hlc),)))
 
 
 def retention_at(metadata: ObjectMetadata, now_ms: int) -> Retention | None:
@@ -219,7 +219,7 @@ def last_locked_hlc(metadata: ObjectMetadata) -> int:
     if not may_have_locks(metadata):
         return 0
     locks = lock_history(metadata)
-    return max([locks.held_hlc, *(claim.hlc for claim in locks.claims if claim.mode)])
+    return max([locks.held_hlc, *(entry.hlc for entry in locks.entries if entry.mode)])
 
 
 def with_terms(tombstone: Tombstone, seen: LockHistory, now_ms: int) -> Tombstone:
@@ -242,7 +242,7 @@ def defeats(metadata: ObjectMetadata, tombstone: Tombstone) -> bool:
     if not may_have_locks(metadata):
         return False
     locks, terms = lock_history(metadata), _terms_of(tombstone)
-    if _in_force(locks.claims, physical_ms_of(terms.checked_hlc), terms.bypassed_hlc):
+    if _in_force(locks.entries, physical_ms_of(terms.checked_hlc), terms.bypassed_hlc):
         return True
     if locks.held_hlc <= terms.released_hlc:
         return False
@@ -250,54 +250,56 @@ def defeats(metadata: ObjectMetadata, tombstone: Tombstone) -> bool:
     return locks.is_held or change_timestamps(metadata).get(LEGAL_HOLD, 0) > terms.unchecked_hlc
 
 
-def _in_force(claims: Iterable[Claim], now_ms: int, bypassed_hlc: int) -> list[Claim]:
+def _in_force(
+    entries: Iterable[RetentionEntry], now_ms: int, bypassed_hlc: int
+) -> list[RetentionEntry]:
     return [
-        claim
-        for claim in claims
-        if claim.until_ms > now_ms and (claim.mode != GOVERNANCE or claim.hlc > bypassed_hlc)
+        entry
+        for entry in entries
+        if entry.until_ms > now_ms and (entry.mode != GOVERNANCE or entry.hlc > bypassed_hlc)
     ]
 
 
-def _reduced(claims: Iterable[Claim], bypassed_hlc: int) -> tuple[Claim, ...]:
-    """Drops the claims that a later claim covers, and combines all bypassed claims into one."""
+def _reduced(entries: Iterable[RetentionEntry], bypassed_hlc: int) -> tuple[RetentionEntry, ...]:
+    """Drops the entries that a later entry covers, and combines all bypassed entries into one."""
     dated = {
-        claim._replace(hlc=max(claim.hlc, bypassed_hlc)) if claim.mode == GOVERNANCE else claim
-        for claim in claims
+        entry._replace(hlc=max(entry.hlc, bypassed_hlc)) if entry.mode == GOVERNANCE else entry
+        for entry in entries
     }
-    kept: list[Claim] = []
+    kept: list[RetentionEntry] = []
     longest_ms: dict[str, int] = {}
-    for claim in sorted(dated, reverse=True):
-        if claim.until_ms > longest_ms.get(claim.mode, -1):
-            longest_ms[claim.mode] = claim.until_ms
-            kept.append(claim)
+    for entry in sorted(dated, reverse=True):
+        if entry.until_ms > longest_ms.get(entry.mode, -1):
+            longest_ms[entry.mode] = entry.until_ms
+            kept.append(entry)
     return tuple(reversed(kept))
 
 
 def _shown_retention(locks: LockHistory) -> Retention | None:
-    if not locks.claims:
+    if not locks.entries:
         return None
-    newest = locks.claims[-1]
+    newest = locks.entries[-1]
     in_force = locks.in_force(physical_ms_of(newest.hlc))
     return _strictest(in_force or ([newest] if newest.mode else []))
 
 
-def _strictest(claims: list[Claim]) -> Retention | None:
-    claim = max(claims, key=lambda each: (each.mode != GOVERNANCE, each.until_ms), default=None)
-    return None if claim is None else Retention(claim.mode, claim.until_ms)
+def _strictest(entries: list[RetentionEntry]) -> Retention | None:
+    entry = max(entries, key=lambda each: (each.mode != GOVERNANCE, each.until_ms), default=None)
+    return None if entry is None else Retention(entry.mode, entry.until_ms)
 
 
-def _claim_of(retention: Retention | None, hlc: int) -> Claim:
+def _entry_of(retention: Retention | None, hlc: int) -> RetentionEntry:
     if retention is None:
-        return Claim(hlc, "", 0)
-    return Claim(hlc, retention.mode, max(0, retention.retain_until_ms))
+        return RetentionEntry(hlc, "", 0)
+    return RetentionEntry(hlc, retention.mode, max(0, retention.retain_until_ms))
 
 
-def _decode_claim(name: str, hlc: int) -> Claim | None:
-    if not name.startswith(_CLAIM):
+def _decode_entry(name: str, hlc: int) -> RetentionEntry | None:
+    if not name.startswith(_ENTRY):
         return None
-    mode, _, until = name.removeprefix(_CLAIM).rpartition("/")
+    mode, _, until = name.removeprefix(_ENTRY).rpartition("/")
     is_number = until.isascii() and until.isdigit() and len(until) <= _DIGITS_MAX
-    return Claim(hlc, mode, int(until)) if is_number else None
+    return RetentionEntry(hlc, mode, int(until)) if is_number else None
 
 
 def _with_changed(metadata: ObjectMetadata, changed: dict[str, int]) -> ObjectMetadata:

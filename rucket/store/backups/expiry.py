@@ -27,8 +27,8 @@ from rucket.model.errors import BackupTargetError, CorruptionError, OperatingErr
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.store.backups.blob_pieces import parse_piece_name
+from rucket.store.backups.deletion import References, remove_from_target
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED, read_backup, write_backup_manifest
-from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.backups.row_chunks import ROWS, read_chunk
 
 if TYPE_CHECKING:

@@ -43,7 +43,7 @@ from rucket.store.blobs.blob_ids import (
     packed_runs,
 )
 from rucket.store.blobs.blob_locator import BlobLocator
-from rucket.store.blobs.devices.device_blobs import BufferedReplica, read_bulk
+from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.devices.device_flags import DeviceFlag
 from rucket.store.blobs.devices.device_space import DeviceSpace
 from rucket.store.blobs.devices.device_table import DeviceTable, WaitRecorder, ignore_wait
@@ -329,7 +329,7 @@ class NodeBlobs(Blobs):
             NoFreeDiskError: There is no such disk, or all such disks are full.
         """
         for number in self._locator.slots.writable(file_id):
-            if self._locator.slots.claim(number, file_id):
+            if self._locator.slots.reserve(number, file_id):
                 with contextlib.ExitStack() as stack, contextlib.suppress(*_SLOT_REFUSALS):
                     stack.callback(self._locator.slots.release, number, file_id)
                     _, writer = self._write_to_replica_device(file_id, size_bytes, create, [number])

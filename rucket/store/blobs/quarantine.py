@@ -17,7 +17,7 @@ import contextlib
 import posixpath
 from typing import TYPE_CHECKING
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model import layout
 from rucket.model.errors import (
     CorruptionError,
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.blobs import BlobSource
     from rucket.ports.disk import Disk
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 
@@ -202,7 +202,7 @@ class FileQuarantine:
         self, packed: MirroredBlobs | PackedBlobs, blob_id: BlobId, target: str
     ) -> None:
         self._replace_target(target, packed.salvage(blob_id))
-        removal.remove_quarantined_record(self._disk, packed, blob_id, target)
+        blob_deletion.remove_quarantined_record(self._disk, packed, blob_id, target)
 
 
 def _is_intact(store: BlobSource, blob_id: BlobId) -> bool | None:

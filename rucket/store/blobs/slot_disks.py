@@ -122,7 +122,7 @@ class SlotDisks:
         usable.sort(key=lambda number: not devices.has_file(number, file_id))
         return (number for number in usable if self.is_free(number, file_id))
 
-    def claim(self, number: int, file_id: BlobId) -> bool:
+    def reserve(self, number: int, file_id: BlobId) -> bool:
         """Reserves a disk for a file, unless this process is writing another slot to that disk."""
         key = blob_of(file_id), self._devices.disk_of(number)
         return self._claims.setdefault(key, file_id) == file_id

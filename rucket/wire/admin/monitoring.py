@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import AccessDenied, OperatingError
-from rucket.service.admin.history import DEFAULT_RANGE, get_bucket_history, get_history
 from rucket.service.admin.overview import State, get_overview
+from rucket.service.admin.time_series import DEFAULT_RANGE, get_bucket_time_series, get_time_series
 from rucket.wire.admin.account_access import is_own_bucket, is_permitted, permitted_bucket
 from rucket.wire.admin.documents import json_response
 from rucket.wire.admin.routing import Deferral, RouteTable
@@ -61,7 +61,7 @@ async def _problems(context: GatewayContext, _request: Request) -> Response:
 async def _history(context: GatewayContext, request: Request) -> Response:
     query = request.query_params
     range_name, node = query.get("range", DEFAULT_RANGE), query.get("node", "")
-    return json_response(await get_history(context, range_name, node))
+    return json_response(await get_time_series(context, range_name, node))
 
 
 @routes.add("GET /_admin/v1/account/buckets/{name}/history", "s3:ListBucket", Deferral.ACCOUNT)
@@ -71,7 +71,7 @@ async def _bucket(context: GatewayContext, request: Request) -> Response:
     if not is_own_bucket(request, bucket):
         raise AccessDenied("Only the account that owns a bucket can see its history.")
     range_name = request.query_params.get("range", DEFAULT_RANGE)
-    history = await get_bucket_history(context, bucket, range_name)
+    history = await get_bucket_time_series(context, bucket, range_name)
     if not is_permitted(request, bucket, "s3:ListBucketVersions"):
         history.series["noncurrent_size_bytes"] = [None] * len(history.times)
     return json_response(history)

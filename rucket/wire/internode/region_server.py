@@ -3,8 +3,8 @@
 `rucket.model.messages.region_messages` defines the messages, `rucket.net.regions.region_client` is
 the client, and `rucket.service.geo` applies the changes. Every caller has already authenticated
 with a certificate issued for this deployment, which names the caller's region. `RegionsApp` admits
-that region (`rucket.service.geo.receiving.admission`) before it reads a body or runs a route, so no
-route checks the sender itself.
+that region (`rucket.service.geo.receiving.acceptance`) before it reads a body or runs a route, so
+no route checks the sender itself.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.context import GatewayContext
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.membership.joining import find_closure
-from rucket.service.geo.permissions.grant_order import claimed_position
+from rucket.service.geo.permissions.grant_order import announced_position
 from rucket.service.geo.progress.backlog import measure_backlog
 from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
-from rucket.service.geo.receiving.admission import admit_sender
+from rucket.service.geo.receiving.acceptance import accept_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.requests.conflict_erasure import erase_page
@@ -107,7 +107,7 @@ class _RefusedError(Exception):
         self.status = status
 
 
-class AdmittedRequest(NamedTuple):
+class AcceptedRequest(NamedTuple):
     """A request from a member of the deployment.
 
     Attributes:
@@ -130,10 +130,10 @@ class Route(NamedTuple):
 
     method: str
     path: str
-    respond: Callable[[AdmittedRequest], Awaitable[Record | bytes]]
+    respond: Callable[[AcceptedRequest], Awaitable[Record | bytes]]
 
 
-async def _handshake(request: AdmittedRequest) -> RegionHandshake:
+async def _handshake(request: AcceptedRequest) -> RegionHandshake:
     context, stream = request.context, STREAM_PREFIX + request.sender
     with context.index.snapshot() as snapshot:
         joined = joined_region_name(snapshot)
@@ -142,7 +142,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         reported = replicated_from_region(snapshot, context.settings.other_regions)
         replicated = replication_watermarks(snapshot)
         version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
-        claimed = claimed_position(snapshot, request.sender)
+        announced = announced_position(snapshot, request.sender)
         confirmed_hlc = CONFIRMED.read(snapshot, stream)
         outdated_hlc = OUTDATED.read(snapshot, stream)
         closure = find_closure(snapshot, context.settings, context.clock.wall_ms())
@@ -158,7 +158,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         replicated,
         version,
         epoch,
-        claimed,
+        announced,
         0 if sent is None else sent.hlc,
         root_key_checksum(context.settings, context.settings.region_checksum_key),
         confirmed_hlc=confirmed_hlc,
@@ -169,7 +169,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
     )
 
 
-async def _apply_changes(request: AdmittedRequest) -> Record:
+async def _apply_changes(request: AcceptedRequest) -> Record:
     batch = decode_message(request.body, Batch)
     request.body.clear()  # Many requests wait for the disk at once, so each keeps only one copy.
     if batch.dependency_query is not None and batch.dependency_query.relay_to:
@@ -177,11 +177,11 @@ async def _apply_changes(request: AdmittedRequest) -> Record:
     return await IncomingChanges(request.context).apply(batch)
 
 
-async def _open_upload(request: AdmittedRequest) -> Record:
+async def _open_upload(request: AcceptedRequest) -> Record:
     return await open_upload(request.context, decode_message(request.body, UploadRequest))
 
 
-async def _store_piece(request: AdmittedRequest) -> bytes:
+async def _store_piece(request: AcceptedRequest) -> bytes:
     name, upload_id, number = request.arguments
     location = name, bytes.fromhex(upload_id), int(number)
     data = decode_piece(request.body)
@@ -193,11 +193,11 @@ async def _store_piece(request: AdmittedRequest) -> bytes:
     return b""
 
 
-async def _read_keys(request: AdmittedRequest) -> Record:
+async def _read_keys(request: AcceptedRequest) -> Record:
     return await _coordinator(request).keys.respond(decode_message(request.body, KeyRequest))
 
 
-async def _commit_write(request: AdmittedRequest) -> Record:
+async def _commit_write(request: AcceptedRequest) -> Record:
     decisions, gate = _coordinator(request).decisions, gate_of(request.context)
     await gate.await_peers()
     if gate.is_closed():
@@ -208,22 +208,22 @@ async def _commit_write(request: AdmittedRequest) -> Record:
     return await decisions.respond(decode_message(request.body, ConditionalWrite))
 
 
-async def _compare(request: AdmittedRequest) -> Record:
+async def _compare(request: AcceptedRequest) -> Record:
     query = decode_message(request.body, CompareRequest)
     return await respond_to_comparison(request.context, query)
 
 
-async def _erase_conflicts(request: AdmittedRequest) -> Record:
+async def _erase_conflicts(request: AcceptedRequest) -> Record:
     return await erase_page(request.context, decode_message(request.body, ErasureRequest))
 
 
-async def _report_backlog(request: AdmittedRequest) -> bytes:
+async def _report_backlog(request: AcceptedRequest) -> bytes:
     if not isinstance(request.context, GatewayContext):
         raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
     return encode_message((await measure_backlog(request.context, request.sender)).report)
 
 
-def _coordinator(request: AdmittedRequest) -> RegionCoordinator:
+def _coordinator(request: AcceptedRequest) -> RegionCoordinator:
     if (coordinator := coordinator_of(request.context)) is None:
         raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
     return coordinator
@@ -266,7 +266,7 @@ class RegionsApp:
         sender, needs_join = scope.get(PEER_NAME, ""), route is not None and not is_handshake
         headers: HeaderPairs = []
         try:
-            admit_sender(self._context, sender, needs_join=needs_join, is_handshake=is_handshake)
+            accept_sender(self._context, sender, needs_join=needs_join, is_handshake=is_handshake)
         except RegionRejectedError as error:
             status, body = HTTPStatus.CONFLICT, str(error).encode()
             if is_forwarded:  # The forwarding region passes the response on to an S3 client.
@@ -291,7 +291,7 @@ class RegionsApp:
             return HTTPStatus.NOT_FOUND, _UNKNOWN.encode()
         try:
             body = bytearray() if route.method == "GET" else await self._read(scope, receive)
-            request = AdmittedRequest(self._context, scope[PEER_NAME], arguments, body)
+            request = AcceptedRequest(self._context, scope[PEER_NAME], arguments, body)
             response = await route.respond(request)
         except _RefusedError as error:
             return error.status, str(error).encode()

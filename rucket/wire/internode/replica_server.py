@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import (
     CorruptionError,
@@ -117,8 +117,8 @@ def _no_monitoring(query: str) -> bytes:
     raise FileNotFoundError(query)
 
 
-async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
-    return removal.permit_peer_request(None, blob_ids)
+async def _permit_all(blob_ids: Sequence[BlobId]) -> blob_deletion.Permit:
+    return blob_deletion.permit_peer_request(None, blob_ids)
 
 
 class ReplicaApp:
@@ -152,7 +152,9 @@ class ReplicaApp:
         disk_usage: Callable[[], DiskUsage] = lambda: DiskUsage(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
         jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
-        permit_deletion: Callable[[Sequence[BlobId]], Awaitable[removal.Permit]] = _permit_all,
+        permit_deletion: Callable[
+            [Sequence[BlobId]], Awaitable[blob_deletion.Permit]
+        ] = _permit_all,
         groups: LocalGroups | None = None,
         monitoring: Callable[[str], bytes] = _no_monitoring,
     ) -> None:
@@ -317,7 +319,7 @@ class ReplicaApp:
 
         async def remove_from(device: int) -> None:
             pending_delete = self._tasks.run_cacheable_on_device(
-                device, removal.remove, self._store, parts[device]
+                device, blob_deletion.remove, self._store, parts[device]
             )
             await self._tasks.await_device(device, pending_delete)
 

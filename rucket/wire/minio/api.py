@@ -142,7 +142,7 @@ class MinioApi:
 
     def _authenticate(self, exchange: Exchange, route: Route) -> Signer:
         signer = authenticate(self._context, exchange)
-        gate_of(self._context).admit_administrator(signer.requester, exchange.access_key_id)
+        gate_of(self._context).check_administrator(signer.requester, exchange.access_key_id)
         if route.is_for_any_account or is_in_root_account(self._context.settings, signer.requester):
             return signer
         if exchange.trail is not None:

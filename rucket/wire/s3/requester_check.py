@@ -2,7 +2,7 @@
 
 An operation authorizes a request before it reads the body, and the client controls how long the
 body takes to arrive. Without this check, a client could hold a request open and complete it after a
-revocation. Object uploads use `rucket.service.s3.admission` instead.
+revocation. Object uploads use `rucket.service.s3.reauthorization` instead.
 """
 
 from __future__ import annotations

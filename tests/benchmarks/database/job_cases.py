@@ -16,7 +16,7 @@ from rucket.datadir.host import SYSTEM_HOST
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.buckets.compatibility import COMPATIBILITY, BucketCompatibility
 from rucket.model.buckets.configurations import (
     LIFECYCLE,

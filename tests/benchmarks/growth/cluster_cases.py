@@ -11,7 +11,7 @@ from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.repair_ports import RepairPorts
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
-from rucket.cluster.blobs.surplus_removal import SETTLED_S
+from rucket.cluster.blobs.surplus_deletion import SETTLED_S
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.members import Members
 from rucket.cluster.placement import GROUP_COUNT

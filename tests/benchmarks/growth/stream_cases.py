@@ -18,7 +18,7 @@ from rucket.jobs.delivery.audit_delivery import AuditDelivery
 from rucket.jobs.delivery.event_delivery import STREAM, EventDelivery
 from rucket.jobs.delivery.log_follower import FollowerPorts, LogFollower
 from rucket.jobs.delivery.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.model.buckets.configurations import (
     LOGGING,

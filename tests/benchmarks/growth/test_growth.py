@@ -7,7 +7,7 @@ import pytest
 from rucket.cluster.blobs import comparison, group_references, replica_repair
 from rucket.jobs.keys import key_rotation
 from rucket.jobs.reclaiming import compaction, garbage
-from rucket.jobs.regions import history
+from rucket.jobs.regions import expiry
 from rucket.ports.jobs import JobName
 from rucket.service.geo.progress import full_sync
 from rucket.state.inspection import blob_users
@@ -33,7 +33,7 @@ def _small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
         (garbage, "_BATCH_SIZE"),
         (garbage, "_LIST_BATCH_SIZE"),
         (group_references, "_ROWS_PER_PAGE"),
-        (history, "_ROWS_PER_STEP"),
+        (expiry, "_ROWS_PER_STEP"),
         (key_rotation, "ROWS_PER_STEP"),
         (creation, "_BLOBS_PER_STEP"),
         (replica_repair, "MISSING_MAX"),

@@ -6,7 +6,7 @@ import random
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.monitoring import Traffic, Usage
 from rucket.runtime.system import SystemClock
-from rucket.store.history.sample_files import SampleFiles
+from rucket.store.time_series.sample_files import SampleFiles
 from tests.support.server import RucketProcess
 
 PAGES = [

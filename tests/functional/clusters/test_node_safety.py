@@ -25,7 +25,7 @@ BODY = os.urandom(1 << 20)
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Each node has two disks. The objects are stored in 2+2 fragments."""
     # Repair would otherwise replace the duplicates that a test creates, ten seconds after a write.
-    timers = {"rucket.cluster.blobs.surplus_removal.SETTLED_S": 3600.0}
+    timers = {"rucket.cluster.blobs.surplus_deletion.SETTLED_S": 3600.0}
     made = Cluster(tmp_path_factory.mktemp("safety"), names=NAMES, timers=timers)
     for name, server in made.servers.items():
         disks = [made.directory / f"{name}-{disk}" for disk in "ab"]

@@ -7,7 +7,7 @@ import pytest
 from rucket.cli.main import main
 from tests.support.clients import client_of, code_of
 from tests.support.server import ROOT, RucketProcess
-from tests.unit.migration.exports import SECRET, iam_files, write_zip
+from tests.unit.importer.exports import SECRET, iam_files, write_zip
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from rucket.cluster.blobs import (
     repair_log_tail,
     repair_transfers,
     replica_repair,
-    surplus_removal,
+    surplus_deletion,
     surplus_replicas,
 )
 from rucket.cluster.consensus import raft_log
@@ -72,7 +72,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (header_auth, "SKEW_MS_MAX", 10**9),  # Nodes with a stepped clock still serve requests.
         (index_freshness, "POLL_INTERVAL_S", 0.5),
         (index_freshness, "AGE_S_MAX", 2.0),
-        (surplus_removal, "SETTLED_S", 4.0),
+        (surplus_deletion, "SETTLED_S", 4.0),
         (members, "LEAVING_GRACE_S", 0.5),
         (surplus_replicas, "INTERVAL_S", 10.0),
         (surplus_replicas, "RETRY_S", 1.0),

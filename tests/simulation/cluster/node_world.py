@@ -16,7 +16,7 @@ from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.gc_watermark import node_watermark
-from rucket.cluster.log.history_reader import read_log_for_peers
+from rucket.cluster.log.cluster_log_reader import read_log_for_peers
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members

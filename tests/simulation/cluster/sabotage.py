@@ -12,7 +12,7 @@ from rucket.cluster.blobs import census, replica_repair, slot_building, write_qu
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.blobs.slot_building import SlotBuilder
-from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.blobs.surplus_deletion import SurplusDeletion
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
 from rucket.cluster.log import snapshot_install
@@ -156,7 +156,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         OverwrittenError,
         [
             (slot_building, "fragments_to_build", _build_by_position),
-            (SurplusRemoval, "remove_duplicate", lambda *_: True),
+            (SurplusDeletion, "remove_duplicate", lambda *_: True),
             (file_blobs, "_sync_if_intact", lambda *_: False),
         ],
     ),

@@ -5,17 +5,17 @@ from dataclasses import replace
 from functools import partial
 
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
-from rucket.cluster.log.history_reader import read_log_for_peers
+from rucket.cluster.log.cluster_log_reader import read_log_for_peers
 from rucket.config.tables.database import DatabaseSettings
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.database.binding import join_database, read_binding, write_binding
 from rucket.database.confirmation import PositionConfirmer
-from rucket.database.history import CheckedReader, RolledBackError
 from rucket.database.local_copy import local_mark
 from rucket.database.log_reader import DatabaseLogReader
 from rucket.database.node_ports import NodePorts
 from rucket.database.reads.remote_reader import RemoteIndexReader
 from rucket.database.reads.split_reader import SplitIndexReader
+from rucket.database.rollback_detection import CheckedReader, RolledBackError
 from rucket.database.store import DatabaseStore
 from rucket.database.trimming import LogTrimmer
 from rucket.net.commits.commit_server import CommitServer

@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rucket.jobs.regions import expiry
 from rucket.jobs.regions import handshakes as region_handshakes
-from rucket.jobs.regions import history
 from rucket.jobs.regions import queue as region_queue
 from rucket.jobs.regions import replication as region_replication
 from rucket.jobs.regions import window as region_window
@@ -147,7 +147,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (region_replication, "_READ_SIZE_BYTES_MAX", 5000),
         (ranges, "ROWS_PER_RANGE", 12),
         (recount, "_ROWS_PER_SCAN", 2),
-        (history, "_ROWS_PER_STEP", 2),
+        (expiry, "_ROWS_PER_STEP", 2),
         (comparison_notes, "TOMBSTONE_MS_MIN", 2 * clocks_off_ms + 1000 * _ARRIVES_WITHIN_S),
         (region_handshakes, "_SENT_NOTE_INTERVAL_MS", 0),
         (region_replication, "_HANDSHAKE_INTERVAL_S", 1.0),

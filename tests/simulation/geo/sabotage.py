@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rucket.jobs.regions import history
+from rucket.jobs.regions import expiry
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
 from rucket.model.messages.region_messages import BatchResponse, Result
@@ -74,9 +74,9 @@ def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
 def _early_purges() -> Iterator[None]:
     """Purges tombstones without waiting for incoming streams, a comparison or any guard."""
     with (
-        replaced(history, "replicated_by_all", _told_from_here_alone),
+        replaced(expiry, "replicated_by_all", _told_from_here_alone),
         replaced(comparison_notes, "confirmed_by_all", _told_from_here_alone),
-        replaced(history, "_permitted", lambda _guard, rows, _holds: tuple(rows)),
+        replaced(expiry, "_permitted", lambda _guard, rows, _holds: tuple(rows)),
     ):
         yield
 

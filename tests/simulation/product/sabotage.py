@@ -163,7 +163,7 @@ def _revive_the_bucket_first(patch):
 
 
 def _admit_every_sender(patch):
-    patch(region_server, "admit_sender", lambda *_, **__: None)
+    patch(region_server, "accept_sender", lambda *_, **__: None)
 
 
 def _ignore_the_horizon(patch):

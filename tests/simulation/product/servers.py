@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from rucket.daemon.monitors.clock_watch import ClockWatch, start_guard, trusted_time_file
 from rucket.daemon.wiring.checkpoints import metadata_space
-from rucket.database.history import RolledBackError
+from rucket.database.rollback_detection import RolledBackError
 from rucket.runtime.guarded_clock import GuardedClock
 from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.service.geo.requests.coordination import start_gate

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.backup.cluster_keys import key_ids_of, recover_keys, with_keys, wrap_earlier_keys
+from rucket.backup.cluster_keys import key_ids_of, recover_keys, with_keys, wrap_plain_keys
 from rucket.backup.key_wrapping import (
     NO_SECRETS,
     OperatorSecrets,
@@ -52,9 +52,9 @@ def test_the_plain_keys_of_earlier_backups_are_wrapped_but_never_dropped(tmp_pat
     write_backup_manifest(target, _PLAIN, folder)
 
     with target.lock():
-        assert "auth.secret_key" in wrap_earlier_keys(target, NO_SECRETS)
+        assert "auth.secret_key" in wrap_plain_keys(target, NO_SECRETS)
         assert recover_keys(read_backup(target, _PLAIN.name, folder), NO_SECRETS) == _KEYS
-        assert wrap_earlier_keys(target, _SECRETS) == ""
+        assert wrap_plain_keys(target, _SECRETS) == ""
 
     backup = read_backup(target, _PLAIN.name, folder)
     assert backup == replace(_EMPTY, wrapped_keys=_PINNED)

@@ -19,7 +19,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.net.cluster import host_members
 from rucket.net.cluster.member_identity import derive_secret
-from rucket.store.blobs.devices.device_records import DEVICE_OWNER, OwnerRecord
+from rucket.store.blobs.device_records import DEVICE_OWNER, OwnerRecord
 from tests.support.paths import REPOSITORY
 
 if TYPE_CHECKING:

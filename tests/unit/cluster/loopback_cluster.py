@@ -29,8 +29,8 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.data.upload_memory import UploadMemory
+from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.devices.blob_device import BlobDevice
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
 from rucket.store.blobs.devices.device_flags import DeviceFlags
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.node_blobs import NodeBlobs

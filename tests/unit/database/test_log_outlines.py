@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.database.batches import decode_entries, decode_outline, outline_of
 from rucket.database.log_reader import DatabaseLogReader
 from rucket.model.errors import CorruptionError
@@ -45,7 +45,7 @@ def test_only_a_reader_of_the_whole_log_receives_inline_bodies():
     outline = DatabaseLogReader(database, outlines=True).read(2, 5, 1 << 20)
 
     assert _commands(outline) == [None, STORED, COLLECTED]
-    assert removal.permit_collected(outline).blob_ids == COLLECTED.blob_ids
+    assert blob_deletion.permit_collected(outline).blob_ids == COLLECTED.blob_ids
     assert BODY not in database.read_log(2, 1 << 20, outlines=True)[1][0].entries
     assert _commands(DatabaseLogReader(database).read(2, 5, 1 << 20)) == [INLINE, STORED, COLLECTED]
 

@@ -17,8 +17,8 @@ from rucket.devices.node_devices import (
 )
 from rucket.devices.previous_node import ClusterMember
 from rucket.model.errors import DataDirectoryError
+from rucket.store.blobs.device_records import DEVICE_OWNER, OwnerRecord
 from rucket.store.blobs.devices.device_preparation import read_registry
-from rucket.store.blobs.devices.device_records import DEVICE_OWNER, OwnerRecord
 
 MEMBER = ClusterMember("one", "fingerprint")
 

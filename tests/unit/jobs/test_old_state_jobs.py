@@ -11,7 +11,7 @@ import pytest
 from rucket import jobs
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.jobs.regions import comparison_pass
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.buckets import configurations as c
 from rucket.model.jobs.holds import Holds
 from rucket.model.records import StreamPosition

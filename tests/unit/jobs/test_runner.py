@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S, PacedCompaction
-from rucket.jobs.regions.history import history_job
+from rucket.jobs.regions.expiry import history_job
 from rucket.jobs.runner import (
     CORRUPTION_RETRY_S,
     Job,

@@ -52,31 +52,31 @@ def refetch_space(*free_mib, data_directory=EMPTY):
 
 
 def test_refetching_uses_only_the_devices_that_have_space():
-    assert refetch_space(500, 600).claim("STANDARD", 20 * MIB, 0) is None
-    assert refetch_space(200, 600).claim("STANDARD", 20 * MIB, 0) == 1
+    assert refetch_space(500, 600).reserve("STANDARD", 20 * MIB, 0) is None
+    assert refetch_space(200, 600).reserve("STANDARD", 20 * MIB, 0) == 1
     with pytest.raises(HeldError, match="kept for clients"):
-        refetch_space(200, 600).claim("STANDARD", 20 * MIB, 400 * MIB)
+        refetch_space(200, 600).reserve("STANDARD", 20 * MIB, 400 * MIB)
 
 
 def test_refetching_leaves_the_space_of_the_next_checkpoint():
     space = refetch_space(600, data_directory=SpaceBudget(600 * MIB, GIB, held_bytes=550 * MIB))
     with pytest.raises(HeldError):
-        space.claim("STANDARD", MIB, 0)
+        space.reserve("STANDARD", MIB, 0)
 
 
 def test_a_fuller_disk_refetches_only_a_small_loss():
     space = refetch_space(200)
-    assert space.claim("STANDARD", 8 * MIB, 0) == 0
+    assert space.reserve("STANDARD", 8 * MIB, 0) == 0
     with pytest.raises(HeldError):
-        space.claim("STANDARD", 8 * MIB, 0)
+        space.reserve("STANDARD", 8 * MIB, 0)
 
 
 def test_a_refetched_object_must_fit_beside_the_next_checkpoint_on_a_shared_disk():
     shared = SpaceBudget(600 * MIB, GIB, held_bytes=300 * MIB)
     with pytest.raises(HeldError):
-        refetch_space(600, data_directory=shared).claim("STANDARD", 300 * MIB, 0)
+        refetch_space(600, data_directory=shared).reserve("STANDARD", 300 * MIB, 0)
     separate = SpaceBudget(600 * MIB, GIB, held_bytes=300 * MIB, identify=lambda: "data")
-    assert refetch_space(600, data_directory=separate).claim("STANDARD", 300 * MIB, 0) is None
+    assert refetch_space(600, data_directory=separate).reserve("STANDARD", 300 * MIB, 0) is None
 
 
 @pytest.mark.parametrize(

@@ -167,7 +167,7 @@ class KubernetesSite:
     def inspect(self) -> Finding:
         """Describe what exists at the site."""
         found = site_files.empty_finding()
-        content = self.read_secret(self._claim_name).get("document")
+        content = self.read_secret(self._reserve_name).get("document")
         found["claims"] = [] if content is None else [site_files.parse_claim(content)]
         selector = f"--selector=app.kubernetes.io/instance={self.pods.release}"
         kinds = {
@@ -193,9 +193,9 @@ class KubernetesSite:
     def write_claim(self, claim: Claim | None, expected: list[Claim]) -> None:
         """Record the owner. Of two concurrent first claims, only one succeeds."""
         if claim is not None:
-            self._write(self._claim_name, claim, exists=bool(expected))
+            self._write(self._reserve_name, claim, exists=bool(expected))
         if claim is None or (claim["status"] == "stopped" and not claim["expects_data"]):
-            names = [self._keys_name] if claim else [self._keys_name, self._claim_name]
+            names = [self._keys_name] if claim else [self._keys_name, self._reserve_name]
             names.append(self._ledger_name)
             # The deployment never erases a volume that the operator has created.
             if claim is None or not self.inspect()["has_data"]:
@@ -242,7 +242,7 @@ class KubernetesSite:
         return {key: base64.b64decode(value) for key, value in data.items()}
 
     @property
-    def _claim_name(self) -> str:
+    def _reserve_name(self) -> str:
         return f"{self.pods.release}.rucket-deployment"
 
     @property

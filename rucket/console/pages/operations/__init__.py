@@ -1,6 +1,6 @@
 """The Operations pages: the state of the region, its nodes, problems, metrics and jobs."""
 
-from rucket.console.pages.operations import history, jobs, limits, nodes, overview
+from rucket.console.pages.operations import jobs, limits, nodes, overview, time_series
 from rucket.console.sections import NavItem, Section, get, post
 
 SECTION = Section(
@@ -14,8 +14,8 @@ SECTION = Section(
         get("/operations/nodes/{name}", nodes.show_node),
         get("/operations/nodes/{name}/status", nodes.show_status),
         get("/operations/nodes/{name}/stop-check", nodes.check_stop),
-        get("/operations/metrics", history.show_metrics),
-        get("/operations/metrics/charts", history.show_charts),
+        get("/operations/metrics", time_series.show_metrics),
+        get("/operations/metrics/charts", time_series.show_charts),
         get("/operations/jobs", jobs.show_jobs),
         get("/operations/jobs/list", jobs.list_jobs),
         post("/operations/jobs/{name}/pause", jobs.pause_job),
@@ -25,7 +25,7 @@ SECTION = Section(
         get(f"{limits.PATH}/reached", limits.list_reached),
         get(f"{limits.PATH}/edit", limits.show_tenant),
         post(f"{limits.PATH}/edit", limits.save_tenant),
-        get("/buckets/{bucket}/size-history", history.show_bucket_size),
+        get("/buckets/{bucket}/size-history", time_series.show_bucket_size),
     ],
     navigation=[
         NavItem(

@@ -73,7 +73,7 @@ _REFRESH_S: Final = 5.0
 _LIST_INTERVAL_S: Final = 1.0
 _HEAD_START_S_MAX: Final = 2.0
 _HEAD_START_POLL_S: Final = 0.005
-_CLAIM_WAIT_S_MAX: Final = 0.5
+_ANNOUNCEMENT_WAIT_S_MAX: Final = 0.5
 
 _logger = logging.getLogger(__name__)
 
@@ -280,14 +280,17 @@ class RestrictionLane:
             for source, change in enumerate(current[: sent.change_count])
         )
         # The batch comes from the index, which can be far ahead of the lane's position.
-        claimed = await ports.tasks.run_blocking(self._applied) if queued else None
-        if claimed is not None and self._lost is None:
-            # The other region may store the claim although this process never sees the response.
-            outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
+        announced = await ports.tasks.run_blocking(self._applied) if queued else None
+        if announced is not None and self._lost is None:
+            # The other region may store the announcement although this process never sees the
+            # response.
+            outbox.announced_hlc = max(outbox.announced_hlc, announced.hlc)
         # A revocation must be sent even if this region cannot commit. `_save` tries again.
         with suppress(OperatingError, TimeoutError):
-            await ports.gateway.tasks.within(_CLAIM_WAIT_S_MAX, self._store_claim(outbox))
-        progress = msgspec.structs.replace(report.progress, claimed=claimed)
+            await ports.gateway.tasks.within(
+                _ANNOUNCEMENT_WAIT_S_MAX, self._store_announcement(outbox)
+            )
+        progress = msgspec.structs.replace(report.progress, announced=announced)
         order = msgspec.structs.replace(
             report,
             progress=progress,
@@ -297,8 +300,8 @@ class RestrictionLane:
         batch = _ordered(sent.batch, queued, order)
         response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
         self._peer_grants = response.pending_grants
-        if known := [each.hlc for each in (claimed, self._lost) if each]:
-            outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
+        if known := [each.hlc for each in (announced, self._lost) if each]:
+            outbox.announced_hlc, self._lost = max(outbox.announced_hlc, *known), None
         if Result.AHEAD in response.results:
             self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
             return False
@@ -336,13 +339,13 @@ class RestrictionLane:
         if (found.protocol_version, found.region) != (PROTOCOL_VERSION, ports.other.name):
             raise RegionRejectedError(f"the server is not region {ports.other.name}")
         self._lost = None
-        if found.claimed is not None and found.claimed.hlc > outbox.claimed_hlc:
+        if found.announced is not None and found.announced.hlc > outbox.announced_hlc:
             if ports.gateway.cluster is not None:
                 await ports.gateway.cluster.read_barrier()  # A new leader's index may be behind.
-            if await ports.tasks.run_blocking(outbox.has_lost, found.claimed):
-                self._lost = found.claimed
+            if await ports.tasks.run_blocking(outbox.has_lost, found.announced):
+                self._lost = found.announced
             else:
-                outbox.claimed_hlc = found.claimed.hlc
+                outbox.announced_hlc = found.announced.hlc
         self._peer_version, self._handshake_at_s = found.cluster_version, self._now_s()
 
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
@@ -355,12 +358,14 @@ class RestrictionLane:
             await self._store(msgspec.structs.replace(progress, peer_grants=self._peer_grants))
             outbox.has_moved, self._saved_at_s = False, self._now_s()
         else:
-            await self._store_claim(outbox)
+            await self._store_announcement(outbox)
 
-    async def _store_claim(self, outbox: Outbox) -> None:
-        """Stores the newest claim, because the log may no longer have it after a restart."""
-        if self._saved is not None and self._saved.claimed_hlc < outbox.claimed_hlc:
-            await self._store(msgspec.structs.replace(self._saved, claimed_hlc=outbox.claimed_hlc))
+    async def _store_announcement(self, outbox: Outbox) -> None:
+        """Stores the newest announcement, because the log may no longer have it after a restart."""
+        if self._saved is not None and self._saved.announced_hlc < outbox.announced_hlc:
+            await self._store(
+                msgspec.structs.replace(self._saved, announced_hlc=outbox.announced_hlc)
+            )
 
     def _has_new_status(self, outbox: Outbox) -> bool:
         """Returns whether storing the progress would change what ``geo status`` shows."""

@@ -81,7 +81,7 @@ class Outbox:
         position: The position up to which the log has been read.
         has_moved: Whether the log has had more than progress records since this was last cleared.
         moved_hlc: The log has only progress records between this timestamp and `position`.
-        claimed_hlc: See `LaneProgress`.
+        announced_hlc: See `LaneProgress`.
         may_miss_acls: Whether the changed ACL of a deleted or overwritten version may have been
             left out since this was last cleared. A rescan cannot find such a change.
     """
@@ -92,7 +92,7 @@ class Outbox:
         self.position = progress.position
         self.has_moved = self.may_miss_acls = False
         self.moved_hlc = progress.position.hlc
-        self.claimed_hlc = progress.claimed_hlc
+        self.announced_hlc = progress.announced_hlc
         self._floor_hlc = progress.floor_hlc
         self._last_changes = dict(progress.last_changes)
         self._last_hlc = max([self._floor_hlc, *self._last_changes.values()])
@@ -137,21 +137,21 @@ class Outbox:
         """Returns the state to store, without the object changes that have arrived."""
         self._forget_until(min(complete_hlc, self._last_hlc))
         return LaneProgress(
-            self.position, self._floor_hlc, dict(self._last_changes), self.claimed_hlc
+            self.position, self._floor_hlc, dict(self._last_changes), self.announced_hlc
         )
 
-    def has_lost(self, claimed: StreamPosition) -> bool:
+    def has_lost(self, announced: StreamPosition) -> bool:
         """Returns whether the log may lack a position that the other region has seen. Blocks.
 
         This happens if the region has returned with old state, and has reused the record's number.
         """
-        if claimed.hlc <= self.claimed_hlc:
+        if announced.hlc <= self.announced_hlc:
             return False
-        number = claimed.sequence_number
+        number = announced.sequence_number
         if self._index.read(applied_position)[0] < number:
             return True
         try:
-            return self._log.read(number - 1, number, _READ_SIZE_BYTES_MAX)[0].hlc != claimed.hlc
+            return self._log.read(number - 1, number, _READ_SIZE_BYTES_MAX)[0].hlc != announced.hlc
         except (LogPositionLostError, CorruptionError):
             return True
 

@@ -1,4 +1,4 @@
-"""Checks another region's rows against the purge horizon, for admission and for comparisons."""
+"""Checks another region's rows against the purge horizon, for acceptance and for comparisons."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ def report_in(handshake: RegionHandshake, local_region: str) -> PeerReport:
         handshake.region,
         max(handshake.confirmed_hlc, position_hlc),
         handshake.outdated_hlc,
-        tuple(each for each in (handshake.heard, handshake.claimed) if each is not None),
+        tuple(each for each in (handshake.heard, handshake.announced) if each is not None),
     )
 
 
@@ -111,14 +111,14 @@ async def check_report(
     if closure.reason == Reason.OUTDATED and is_mutual:
         # Both regions have kept serving. Closing both would leave the clients without a region.
         # The opening comes first, or a concurrent check would find neither note.
-        opening = Opening(closure.reason, 0, closure.claimed_hlc)
+        opening = Opening(closure.reason, 0, closure.announced_hlc)
         await store_notes(context, STREAM, OPENING.update(opening))
         await store_notes(context, stream, OUTDATED.deletion())
     else:
         # A peer can report the loss before a restored region has joined.
         is_restored = context.index.read(partial(may_rejoin, now_ms=context.clock.wall_ms()))
         reason = Reason.RESTORED if is_restored else Reason(closure.reason)
-        await close_region(context, reason, closure.claimed_hlc)
+        await close_region(context, reason, closure.announced_hlc)
 
 
 async def _find_closure(
@@ -141,15 +141,15 @@ async def _find_closure(
         if position.sequence_number > applied_number or (has_reused and await has_reused(position)):
             lost_hlcs.append(position.hlc)
     lost_hlc = max(lost_hlcs, default=0)
-    if (claimed_hlc := max(lost_hlc, report.outdated_hlc)) <= settled_hlc:
+    if (announced_hlc := max(lost_hlc, report.outdated_hlc)) <= settled_hlc:
         return None
     reason = Reason.ROLLED_BACK if lost_hlc > settled_hlc else Reason.OUTDATED
-    return Closure(reason.value, 0, claimed_hlc)
+    return Closure(reason.value, 0, announced_hlc)
 
 
-async def close_region(context: ServiceContext, reason: Reason, claimed_hlc: int = 0) -> None:
+async def close_region(context: ServiceContext, reason: Reason, announced_hlc: int = 0) -> None:
     """Makes this region refuse clients until it has caught up."""
-    closure = Closure(reason.value, context.clock.wall_ms(), claimed_hlc)
+    closure = Closure(reason.value, context.clock.wall_ms(), announced_hlc)
     await store_notes(context, STREAM, CLOSURE.update(closure))
     if reason is not Reason.RESTORING:
         _logger.warning(
@@ -187,7 +187,7 @@ async def open_region(
     settled_hlc = context.index.read(_settled_hlc)
     if is_settled:
         _, applied_hlc = context.index.read(applied_position)
-        settled_hlc = max(settled_hlc, closure.claimed_hlc, applied_hlc)
+        settled_hlc = max(settled_hlc, closure.announced_hlc, applied_hlc)
     opening = Opening(closure.reason, context.clock.wall_ms(), settled_hlc, is_override)
     await store_notes(context, STREAM, OPENING.update(opening), *closure_deletions(context))
     if is_override:

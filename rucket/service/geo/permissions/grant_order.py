@@ -53,13 +53,13 @@ _NOTES_PER_COMMAND: Final = 500
 _LISTED_MAX: Final = 1000
 
 
-def claimed_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
+def announced_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
     """Returns a region's log position at its last report of a permission change.
 
     If a pending grant depends on a later position of that region, the result is that position.
     """
     progress = reported_progress(snapshot).get(region)
-    positions = None if progress is None else progress.claimed, awaited_position(snapshot, region)
+    positions = None if progress is None else progress.announced, awaited_position(snapshot, region)
     return max((each for each in positions if each), key=lambda each: each.hlc, default=None)
 
 
@@ -129,7 +129,7 @@ def order_of_global_write(
 
 
 async def record_progress(context: ServiceContext, region: str, order: GrantOrder) -> bool:
-    """Stores a region's report. Returns False if this region lacks changes that it claims."""
+    """Stores a region's report. Returns False if this region lacks changes that it reports."""
     if context.cluster is not None:
         await context.cluster.read_barrier()
     with context.index.snapshot() as snapshot:
@@ -138,10 +138,10 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         # Only the lane checks that its region still has the changes for which grants wait.
         may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
         is_outdated = awaits_backfill(snapshot, region)
-        claimed = claimed_position(snapshot, region) if order.lost else None
+        announced = announced_position(snapshot, region) if order.lost else None
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
-    elif stored is not None and order.lost and order.lost == claimed:
+    elif stored is not None and order.lost and order.lost == announced:
         # The region may lack its own last revocations although it has the stream's last position.
         await comparison_notes.commit_notes(context, *comparison_notes.loss_notes(context))
         # The clock of the returning region may be behind, but no reported grant is newer.
@@ -157,7 +157,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
     progress = msgspec.structs.replace(
         basis,
         prerequisites=kept | order.progress.prerequisites,
-        claimed=order.progress.claimed or (stored and stored.claimed),
+        announced=order.progress.announced or (stored and stored.announced),
     )
     if progress != stored:
         await store_notes(context, PROGRESS.stream, PROGRESS[region].update(progress))

@@ -49,7 +49,7 @@ class LaneProgress(Record, frozen=True):
         position: All permission changes up to this position have been sent.
         last_changes: For recently changed buckets, the timestamp of the last object change.
         floor_hlc: No other bucket has a later object change.
-        claimed_hlc: The other region knows that the log has no gap up to this timestamp, or has
+        announced_hlc: The other region knows that the log has no gap up to this timestamp, or has
             been notified of the gap.
         peer_grants: The pending grants of the other region, after it had merged the changes up to
             `position`. This is None if that region has not reported them.
@@ -58,7 +58,7 @@ class LaneProgress(Record, frozen=True):
     position: StreamPosition
     floor_hlc: Hlc
     last_changes: dict[str, Hlc] = msgspec.field(default_factory=dict)
-    claimed_hlc: Hlc = 0
+    announced_hlc: Hlc = 0
     peer_grants: PendingSummary | None = None
 
 

@@ -1,6 +1,6 @@
 """Receives changes from another region, which `rucket.state.rules.version_merging` then merges.
 
-Every batch first passes `rucket.service.geo.receiving.admission`, whichever way it arrived.
+Every batch first passes `rucket.service.geo.receiving.acceptance`, whichever way it arrived.
 
 A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
 versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
@@ -48,7 +48,7 @@ from rucket.service.geo.membership.closing import PeerReport, check_report
 from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
-from rucket.service.geo.receiving.admission import admit_changes
+from rucket.service.geo.receiving.acceptance import accept_changes
 from rucket.service.geo.receiving.known_changes import is_merged
 from rucket.service.geo.receiving.move_guard import must_keep_source
 from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
@@ -141,12 +141,12 @@ class IncomingChanges:
         await record_relayed_grants(context, batch)
         if batch.order is not None or batch.is_early:
             return await receive_early_changes(context, batch, self.apply)
-        admitted = await context.index.look_up(
-            admit_changes, context.settings, batch, context.clock.wall_ms()
+        accepted = await context.index.look_up(
+            accept_changes, context.settings, batch, context.clock.wall_ms()
         )
-        return admitted.complete(await self._apply_admitted(admitted.batch))
+        return accepted.complete(await self._apply_accepted(accepted.batch))
 
-    async def _apply_admitted(self, batch: Batch) -> BatchResponse:
+    async def _apply_accepted(self, batch: Batch) -> BatchResponse:
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
             report = PeerReport(batch.region, batch.confirmed_hlc, batch.outdated_hlc)

@@ -24,7 +24,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.messages.refetch_messages import DataRead
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
@@ -90,16 +90,16 @@ class VersionFetcher:
     """Refetches versions. Several versions may be refetched concurrently.
 
     Args:
-        claim_space: See `rucket.cluster.refetch_space.RefetchSpace.claim`.
+        reserve_space: See `rucket.cluster.refetch_space.RefetchSpace.reserve`.
     """
 
     def __init__(
         self,
         context: ServiceContext,
         sources: DataSources,
-        claim_space: Callable[[str, int, int], int | None],
+        reserve_space: Callable[[str, int, int], int | None],
     ) -> None:
-        self._claim_space = claim_space
+        self._reserve_space = reserve_space
         self._unfinished_bytes = 0
         self._context = context
         self._sources = sources
@@ -183,10 +183,10 @@ class VersionFetcher:
             "size_bytes" if transfer.version.recompresses else "original_size_bytes"
         )
         size_bytes = sum(map(size_of, set(extents)))
-        claim = transfer.version.metadata.storage_class, size_bytes, self._unfinished_bytes
+        needed = transfer.version.metadata.storage_class, size_bytes, self._unfinished_bytes
         self._unfinished_bytes += size_bytes
         try:
-            transfer.device = await self._context.tasks.run_blocking(self._claim_space, *claim)
+            transfer.device = await self._context.tasks.run_blocking(self._reserve_space, *needed)
             await self._copy_and_commit(transfer, extents)
         finally:
             self._unfinished_bytes -= size_bytes
@@ -370,7 +370,9 @@ class _Transfer:
                 await context.tasks.run_blocking(writer.abort)
         if self._finished is not None:
             blob_ids = [BlobId(self._finished.blob_id)]
-            await context.tasks.run_blocking(removal.remove_unpublished, context.blobs, blob_ids)
+            await context.tasks.run_blocking(
+                blob_deletion.remove_unpublished, context.blobs, blob_ids
+            )
         copies, self.copies = tuple(self.copies.values()), {}
         self._writer = self._recompression = self._finished = None
         await discard(context, Content(extents=copies))

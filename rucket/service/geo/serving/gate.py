@@ -138,7 +138,7 @@ class ServingGate:
         if (error := self.refusal()) is not None:
             raise error
 
-    def admit_administrator(
+    def check_administrator(
         self, requester: Requester, access_key_id: str, *, needs_quorum: bool = True
     ) -> None:
         """Raises ServiceUnavailable unless authenticated credentials can be trusted now.

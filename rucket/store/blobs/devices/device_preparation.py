@@ -53,8 +53,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
-from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
-from rucket.store.blobs.devices.device_records import (
+from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_OWNER,
     DEVICE_REGISTRY,
@@ -65,6 +64,7 @@ from rucket.store.blobs.devices.device_records import (
     KnownDevice,
     OwnerRecord,
 )
+from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import create_small_file
 

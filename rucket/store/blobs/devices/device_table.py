@@ -21,8 +21,8 @@ from rucket.model.errors import (
 )
 from rucket.model.records import NodeDevice
 from rucket.ports.machine import SharedDevice
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.devices.device_flags import DeviceFlag
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
 from rucket.store.blobs.placement import UNKNOWN_CLASSES, DeviceShare, ReplicaSpread
 
 if TYPE_CHECKING:

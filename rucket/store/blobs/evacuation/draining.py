@@ -37,7 +37,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import CorruptionError, DeviceError, DeviceHungError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobWriter
     from rucket.ports.disk import File
     from rucket.store.blobs.blob_ids import PackedOrigin
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.files.file_blobs import FileBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
@@ -132,7 +132,7 @@ def _link_copy(
         if not may_link_copy(node_blobs, source_device, blob_id, is_counted, ignored):
             return False
         # A crash may have left an incomplete copy.
-        removal.remove_device_copies(node_blobs, source_device, blob_id, ignored)
+        blob_deletion.remove_device_copies(node_blobs, source_device, blob_id, ignored)
         try:
             writer.finish()
         except FileExistsError as error:
@@ -142,7 +142,7 @@ def _link_copy(
             ) from error
         if has_source():
             return True
-        removal.remove_device_copies(node_blobs, source_device, blob_id, ignored)
+        blob_deletion.remove_device_copies(node_blobs, source_device, blob_id, ignored)
         return False
 
 
@@ -375,7 +375,7 @@ class DeviceDrain:
             if not (owned and may_remove_source(node_blobs, number, blob_id, self._is_counted)):
                 return False
             with self._recording_write_errors():
-                is_moved = removal.remove_drained_file(source, node_blobs, number, blob_id)
+                is_moved = blob_deletion.remove_drained_file(source, node_blobs, number, blob_id)
         if is_moved:
             self._observer.moved(size_bytes)
         return is_moved
@@ -428,7 +428,7 @@ class DeviceDrain:
                 segment_id, [*(each.origin for each in records), *contents.deleted_relocated]
             )
         with self._recording_write_errors():
-            removal.remove_emptied_segment(self._disk, self._packed.relocations, path)
+            blob_deletion.remove_emptied_segment(self._disk, self._packed.relocations, path)
         for record in records:
             self._observer.moved(record.header.data_size_bytes)
 

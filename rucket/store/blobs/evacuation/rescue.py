@@ -22,7 +22,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError, NoFreeDiskError
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
 
     BlobsByPrefix = Callable[[bytes], Iterator[bytes]]
@@ -239,4 +239,4 @@ class DeviceRescue:
         elif self._node_blobs.has_replicas or self._is_referenced(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
-            removal.remove_device_copies(self._node_blobs, self._number, blob_id)
+            blob_deletion.remove_device_copies(self._node_blobs, self._number, blob_id)

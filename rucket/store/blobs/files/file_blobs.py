@@ -29,7 +29,7 @@ from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.model.names import BlobId
 from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_ids import BlobKind, group_of_token, new_file_blob_id
-from rucket.store.blobs.devices.device_records import IDENTITY_NAME
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.files.blob_file_format import (
     BLOCK_SIZE_BYTES,
     CHECKSUM_SIZE_BYTES,

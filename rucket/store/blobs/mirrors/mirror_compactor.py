@@ -24,7 +24,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.names import BlobId
 from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, blob_origin
@@ -235,7 +235,7 @@ class MirrorCompactor:
             try:
                 # Zeros that are followed by other data may be the erased header of a record.
                 data = file.read_at(first, min(end, last + RECORD_ALIGNMENT_BYTES) - first)
-                if data == bytes(len(data)) and removal.free_mirror_zeros(file, first, last):
+                if data == bytes(len(data)) and blob_deletion.free_mirror_zeros(file, first, last):
                     self._freed_bytes += last - first
             finally:
                 file.unlock_range(first, last)
@@ -258,7 +258,7 @@ class MirrorCompactor:
                 usage.live_bytes += end - start
                 return
             before_ms = self._disk.modified_ms(path)
-            if removal.free_mirror_records(file, start, end):
+            if blob_deletion.free_mirror_records(file, start, end):
                 self._freed_bytes += end - start
                 offsets = [each.offset_bytes for each in run]
                 self._summaries.record_freed(prefix, offsets, before_ms)
@@ -284,7 +284,7 @@ class MirrorCompactor:
                 )
                 if may_be_replica and not self._is_on_other_device(BlobId(blob_id)):
                     return False
-        removal.remove_empty_mirror(self._disk, path)
+        blob_deletion.remove_empty_mirror(self._disk, path)
         self._freed_bytes += sum(end - start for start, end in used)
         return True
 

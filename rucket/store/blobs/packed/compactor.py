@@ -36,7 +36,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket import removal
+from rucket import blob_deletion
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
@@ -539,7 +539,7 @@ class Compactor:
             # (`PackedBlobs.delete`).
             copies.propagate_deletions()
             for origin in contents.deleted_and_moved:
-                removal.repeat_deletion(self._blobs, packed_blob_id(origin))
+                blob_deletion.repeat_deletion(self._blobs, packed_blob_id(origin))
             self._remove(segment_id)
             self._observer.compacted(
                 contents.live_size_bytes, contents.size_bytes - contents.live_size_bytes
@@ -553,7 +553,7 @@ class Compactor:
 
     def _remove(self, segment_id: bytes) -> None:
         path = self._directory.segment_path(segment_id)
-        removal.remove_emptied_segment(self._disk, self._blobs.relocations, path)
+        blob_deletion.remove_emptied_segment(self._disk, self._blobs.relocations, path)
         self._scans.pop(segment_id, None)
 
     def _skip(self, segment_id: bytes, reason: str) -> None:
@@ -675,4 +675,4 @@ class _RecordCopier:
                 headers, record.location.segment_id, record.location.offset_bytes, self._path
             )
             if found is not None and found.is_deleted:
-                removal.repeat_deletion(self._blobs, BlobId(record.header.blob_id))
+                blob_deletion.repeat_deletion(self._blobs, BlobId(record.header.blob_id))

@@ -88,8 +88,8 @@ class OpenSegment:
         """Returns whether the segment can take a record of the given size."""
         return not self.group.has_failed and self.end + size_bytes <= self.size_bytes
 
-    def claim(self, size_bytes: int) -> int:
-        """Claims the space of a record for a new writer, and returns the record's offset."""
+    def reserve(self, size_bytes: int) -> int:
+        """Reserves the space of a record for a new writer, and returns the record's offset."""
         offset_bytes = self.end
         self.end += -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
         self.writer_count += 1
@@ -177,7 +177,7 @@ class SegmentWriter:
             segment = self._open
             if segment is None or not segment.has_free_space(size_bytes):
                 segment = self._rotate(size_bytes)
-            offset_bytes = segment.claim(size_bytes)
+            offset_bytes = segment.reserve(size_bytes)
             needs_spare = (
                 self._spare is None
                 and not self._is_creating_spare
@@ -196,7 +196,7 @@ class SegmentWriter:
             StorageFullError, DeviceError: See `reserve`.
         """
         segment = self._create_segment(sum(sizes_bytes), is_exact=True)
-        reservations = [Reservation(self, segment, segment.claim(each)) for each in sizes_bytes]
+        reservations = [Reservation(self, segment, segment.reserve(each)) for each in sizes_bytes]
         self._retire(segment)
         return reservations
 

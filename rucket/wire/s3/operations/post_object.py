@@ -14,8 +14,8 @@ from rucket.model.errors import InvalidArgument
 from rucket.model.names import check_object_key
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3 import objects
-from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata
+from rucket.service.s3.reauthorization import AuthorizedState, WritePlan
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
@@ -107,13 +107,13 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
         )
         return WritePlan(current, renewed_metadata, encryption)
 
-    admission = None
+    authorized = None
     # A conditional write may be committed in another region, which has its own epoch.
     if epoch and not (context.peer_regions and (condition.if_match or condition.if_none_match)):
-        admission = Admission(epoch, is_provisional=False, renew=renew)
+        authorized = AuthorizedState(epoch, is_provisional=False, renew=renew)
     stored = await caused_by(
         origin_of(form_request, FORM_UPLOAD),
-        objects.put_object(context, bucket, key, metadata, body, condition, encryption, admission),
+        objects.put_object(context, bucket, key, metadata, body, condition, encryption, authorized),
     )
     response = _response_for(form_request, context, fields, redirect, stored)
     response.key = key

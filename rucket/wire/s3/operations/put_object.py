@@ -8,9 +8,9 @@ import msgspec
 
 from rucket.model.buckets.quotas import QUOTA
 from rucket.service.s3 import objects
-from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata
 from rucket.service.s3.quota_checks import EARLY_CHECK_BYTES_MIN, check_object_fits
+from rucket.service.s3.reauthorization import AuthorizedState, WritePlan
 from rucket.wire.s3.objects.object_reading import write_response_headers
 from rucket.wire.s3.objects.object_request import (
     LEGAL_HOLD,
@@ -37,7 +37,7 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
     body = ChecksummedBody(request.body)
     encryption = await encryption_of_write(request, context, bucket)
     key, condition = key_of(request), write_condition(request.headers)
-    guard, admission = request.put_guard, None
+    guard, authorized = request.put_guard, None
     # Replicas skip this early quota check. A duplicate replica uses no additional space, but it is
     # detected only after its body has been read.
     is_large = (body.size_bytes or 0) >= EARLY_CHECK_BYTES_MIN
@@ -62,9 +62,9 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
         guard.is_accepted = True
         # A conditional write may be committed in another region, which has its own epoch.
         if not (context.peer_regions and (condition.if_match or condition.if_none_match)):
-            admission = Admission(guard.epoch, guard.is_provisional, renew)
+            authorized = AuthorizedState(guard.epoch, guard.is_provisional, renew)
     stored = await objects.put_object(
-        context, bucket, key, metadata, body, condition, encryption, admission
+        context, bucket, key, metadata, body, condition, encryption, authorized
     )
     headers = write_response_headers(stored, request, context.settings)
     headers += expiration_headers(bucket, key, stored.metadata)

@@ -2,8 +2,8 @@
 them safely.
 
 A PUT without a barrier is checked against an index that may be stale. If the check passes, `apply`
-confirms the decision (`rucket.service.s3.admission`). If the check fails, the application does not
-send the error. It waits for a barrier and checks the request again.
+confirms the decision (`rucket.service.s3.reauthorization`). If the check fails, the application
+does not send the error. It waits for a barrier and checks the request again.
 """
 
 from __future__ import annotations

@@ -13,8 +13,8 @@ import pytest
 
 from rucket.cli.imports import connections
 from rucket.cli.imports.connections import SourceEndpoint, SourceOptions
-from rucket.migration.objects import renewal
-from rucket.migration.objects.connection import CredentialsError, OutageError, RejectedError
+from rucket.importer.objects import renewal
+from rucket.importer.objects.connection import CredentialsError, OutageError, RejectedError
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 from tests.support.stub_server import StubHandler, StubServer

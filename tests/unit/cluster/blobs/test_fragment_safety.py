@@ -10,10 +10,10 @@ import pytest
 from rucket.cluster.blobs.census import Census, stored_fragment_number, take_census
 from rucket.cluster.blobs.fragment_plan import fragments_to_build
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
-from rucket.cluster.blobs.surplus_removal import (
+from rucket.cluster.blobs.surplus_deletion import (
     CENSUS_AGE_S_MAX,
     SETTLED_S,
-    SurplusRemoval,
+    SurplusDeletion,
     is_counted,
 )
 from rucket.cluster.erasure import HEADER_SIZE_BYTES
@@ -132,7 +132,7 @@ def test_a_surplus_fragment_stays_while_the_holders_have_a_duplicate(nodes: Node
     """It also stays if the process was paused between the census and the deletion."""
     blob_id, own, clock = nodes.blob_ids[0], nodes.cluster.nodes[7].own, FakeClock()
     pauses_s = [0.0]
-    removal = SurplusRemoval(own, nodes.cluster.members[7], clock, lambda: True)
+    removal = SurplusDeletion(own, nodes.cluster.members[7], clock, lambda: True)
     clock.now_ms += round(SETTLED_S * 1000)
     member = nodes.cluster.members[7].peers[-1]
     heads = member.heads

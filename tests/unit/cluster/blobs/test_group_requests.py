@@ -14,7 +14,7 @@ import pytest
 from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
-from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.blobs.surplus_deletion import SurplusDeletion
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.model.messages.group_messages import (
     GroupDigest,
@@ -223,7 +223,7 @@ def test_repair_is_notified_of_a_removal_that_races_with_a_placement_change(
 ) -> None:
     blob_ids, _ = _replicas(keeping, is_holder=False)
     inspected: list[BlobId] = []
-    removal = SurplusRemoval(
+    removal = SurplusDeletion(
         keeping.own, keeping.members, keeping.clock, lambda: True, inspected.append
     )
     keeping.clock.now_ms += 60_000

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from rucket.cluster.blobs import group_references
 from rucket.cluster.blobs.comparison import BlobComparison
 from rucket.cluster.blobs.group_references import GroupScan, references_in_group
-from rucket.cluster.blobs.surplus_removal import SETTLED_S
+from rucket.cluster.blobs.surplus_deletion import SETTLED_S
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.members import QUEUED_MAPS_MAX, Members, holders_of
 from rucket.cluster.placement import GROUP_COUNT, group_of

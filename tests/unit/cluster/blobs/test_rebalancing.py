@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.cluster.blobs.census import stored_fragment_number
-from rucket.cluster.blobs.surplus_removal import SETTLED_S
+from rucket.cluster.blobs.surplus_deletion import SETTLED_S
 from rucket.cluster.placement import Policy
 from rucket.jobs.reclaiming.compaction import PacedCompaction
 from rucket.model.names import BlobId

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from rucket import removal
-from rucket.cluster.blobs import surplus_removal
+from rucket import blob_deletion
+from rucket.cluster.blobs import surplus_deletion
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.store.blobs.evacuation.draining import copy_blob
@@ -35,7 +35,7 @@ def test_repair_stores_no_fragment_between_the_comparison_and_the_deletion_of_a_
                 keeper.repairer.step()
             stored.append(own.head_of(file_id, 1) is not None)
 
-        monkeypatch.setattr(removal, "remove_device_copies", repair_instead_of_deleting)
+        monkeypatch.setattr(blob_deletion, "remove_device_copies", repair_instead_of_deleting)
         list(copy_blob(own, source, file_id, len(fragment), lambda at, n: fragment[at : at + n]))
 
         assert stored == [False]
@@ -47,12 +47,12 @@ def test_an_unreadable_fragment_counts_only_if_the_blob_is_complete(tmp_path):
     with running_store(tmp_path) as store:
         file_ids, keeper = slot_ids(store.put()), store.keepers[0]
         arguments = keeper.own, keeper.members, keeper.clock, file_ids[0], UNREADABLE
-        assert surplus_removal.is_counted(*arguments)
-        assert not surplus_removal.is_surplus(keeper.own, keeper.members, file_ids[0])
+        assert surplus_deletion.is_counted(*arguments)
+        assert not surplus_deletion.is_surplus(keeper.own, keeper.members, file_ids[0])
 
         store.nodes[1].own.delete(file_ids[1])
 
-        assert not surplus_removal.is_counted(*arguments)
+        assert not surplus_deletion.is_counted(*arguments)
 
 
 def test_a_blob_that_cannot_lose_a_node_is_repaired_on_a_nearly_full_disk(tmp_path):

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.log.history_reader import ClusterLogReader, read_log_for_peers
+from rucket.cluster.log.cluster_log_reader import ClusterLogReader, read_log_for_peers
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.records import ClusterNode

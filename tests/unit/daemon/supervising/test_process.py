@@ -17,7 +17,7 @@ from rucket.daemon.supervising.process import prepare_children
 from rucket.daemon.supervising.subsystems import SUBSYSTEMS
 before = set(os.listdir("/proc/self/fd"))
 metrics = {metric.name for metric in REGISTRY.collect()}
-roles = ["rucket.daemon.roles.node", "rucket.daemon.roles.gateway", "rucket.daemon.roles.maintenance"]
+roles = ["rucket.daemon.roles." + name for name in ("node", "gateway", "maintenance")]
 prepare_children(roles + [name for names in SUBSYSTEMS.values() for name in names])
 
 

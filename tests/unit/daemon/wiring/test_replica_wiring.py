@@ -73,9 +73,9 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("is_needed", [False, True])
 async def test_a_summary_cannot_hide_a_replica_of_a_leaving_node(tmp_path, monkeypatch, is_needed):
-    monkeypatch.setattr("rucket.cluster.blobs.surplus_removal.SETTLED_S", 0)
+    monkeypatch.setattr("rucket.cluster.blobs.surplus_deletion.SETTLED_S", 0)
     monkeypatch.setattr(
-        "rucket.cluster.blobs.surplus_removal.SurplusRemoval.remove_surplus",
+        "rucket.cluster.blobs.surplus_deletion.SurplusDeletion.remove_surplus",
         lambda *_: [blob_id for blob_id, _ in replicas if is_needed],
     )
     peers = tuple(f"{name}={HOST}:{port}" for name, port in zip("abc", free_pairs(3), strict=True))

@@ -6,11 +6,11 @@ from contextlib import closing
 import pytest
 
 from rucket.database.batches import encode_batch, outline_of
-from rucket.database.history import CheckedReader
 from rucket.database.postgres import statements
 from rucket.database.postgres.adapter import PostgresDatabase
 from rucket.database.postgres.connection import bytea_array
 from rucket.database.postgres.pool import Pool
+from rucket.database.rollback_detection import CheckedReader
 from rucket.model.records import Content
 from rucket.ports.database import Batch, DatabaseUnavailableError, KeyRange, Status
 from rucket.ports.log import LogEntry

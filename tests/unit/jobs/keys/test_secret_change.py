@@ -56,9 +56,9 @@ class _Node:
             raise DeviceError("the node is down")
         return NodeStatus(secret_ids=self.peer_ids)
 
-    def step(self, claim_database=lambda: None):
+    def step(self, register_secret=lambda: None):
         release = self.directory.release_other_sealing_keys
-        change = SecretChange(self.store.gateway, self, self.ids, claim_database, release)
+        change = SecretChange(self.store.gateway, self, self.ids, register_secret, release)
         self.store.runner.run(change.step())
 
     def report(self):

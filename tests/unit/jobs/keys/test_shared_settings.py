@@ -33,7 +33,7 @@ from rucket.service.settings_checks.settings_guard import (
     require_kms_key,
     with_sealing_check,
 )
-from rucket.service.settings_checks.settings_standing import CHANGE_S_MAX
+from rucket.service.settings_standing import CHANGE_S_MAX
 from rucket.state import commands as c
 from rucket.state.access.authorization_epoch import SHARED_SETTINGS, authorization_epoch
 from rucket.state.apply import apply_entries

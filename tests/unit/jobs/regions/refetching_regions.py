@@ -42,7 +42,7 @@ class RefetchingRegion(Region):
         fetcher = VersionFetcher(
             context,
             DataSources(context, context.tasks, peers),
-            self.claim_space,
+            self.reserve_space,
         )
         self.watch = LossWatch(context, self, lambda: self.devices)
         self.jobs |= {
@@ -52,7 +52,7 @@ class RefetchingRegion(Region):
             "fetch": RefetchJob(context, fetcher, self),
         }
 
-    def claim_space(self, _storage_class, _size_bytes, _unfinished_bytes):
+    def reserve_space(self, _storage_class, _size_bytes, _unfinished_bytes):
         return None
 
     def has_lost(self, region, version_count):

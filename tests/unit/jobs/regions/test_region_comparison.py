@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.buckets.configurations import (
     LIFECYCLE,
     LifecycleRule,

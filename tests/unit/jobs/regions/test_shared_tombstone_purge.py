@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.records import StreamPosition
 from rucket.service.geo.comparison.notes import PAIRS, TOMBSTONE_MS_MIN, PairState, commit_notes

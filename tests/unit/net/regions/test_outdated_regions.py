@@ -5,7 +5,7 @@ import pytest
 from rucket.model.errors import RegionOutdatedError
 from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
 from rucket.ports.regions import ForwardedRequest
-from tests.unit.net.regions.test_node_failover import BATCH, Node, region
+from tests.unit.net.regions.stub_regions import BATCH, Node, region
 
 _WRITE = ForwardedRequest("PUT", b"/bucket/key", b"", {}, b"data", "10.0.0.1:5", "https")
 _READ = ForwardedRequest("GET", b"/bucket/key", b"", {}, b"", "10.0.0.1:5", "https")

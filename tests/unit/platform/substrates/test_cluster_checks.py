@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.service.settings_checks.settings_standing import unavailable_setting
+from rucket.service.settings_standing import unavailable_setting
 from rucket.state.keys.shared_settings import ROOT_KEY
 from rucket_platform.errors import AdminApiError
 from rucket_platform.substrates.cluster_checks import stop_blocker

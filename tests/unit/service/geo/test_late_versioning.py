@@ -7,7 +7,7 @@ from itertools import permutations
 import pytest
 from msgspec import structs
 
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.buckets.configurations import POLICY
 from rucket.model.messages.conflict_messages import ErasureRequest
 from rucket.model.records import NULL_VERSION

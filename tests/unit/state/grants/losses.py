@@ -2,7 +2,7 @@
 
 import copy
 
-from rucket.jobs.regions.history import history_job
+from rucket.jobs.regions.expiry import history_job
 from rucket.model.buckets.configurations import (
     POLICY,
 )

@@ -12,8 +12,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import BackupTargetError
 from rucket.model.names import BlobId
 from rucket.store.backups.blob_table import BlobTable
+from rucket.store.backups.deletion import References, remove_from_target
 from rucket.store.backups.directory_target import DirectoryTarget
-from rucket.store.backups.removal import References, remove_from_target
 
 _ROOT = Path(rucket.__file__).parent
 _TARGET_NAMES = ("backup_target", "directory_target", "open_target", "backup_blob_store")

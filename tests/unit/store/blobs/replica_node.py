@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
 
 
 def segment_of(

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rucket.model.layout import Layout
     from rucket.model.names import BlobId
-    from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_blobs import DeviceBlobs
 
 
 class Node:

@@ -25,7 +25,7 @@ from tests.unit.fakes import FakeClock, FakeRandom
 
 if TYPE_CHECKING:
     from rucket.model.names import BlobId
-    from rucket.store.blobs.devices.device_records import KnownDevice
+    from rucket.store.blobs.device_records import KnownDevice
 
 _GIB = 1 << 30
 

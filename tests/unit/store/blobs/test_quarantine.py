@@ -10,7 +10,7 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
-from rucket.store.blobs.devices.device_blobs import DeviceBlobs
+from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.files.blob_file_inspection import inspect_blob
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs

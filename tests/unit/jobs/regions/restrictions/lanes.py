@@ -21,7 +21,7 @@ from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize
 from rucket.service.commits import committed
 from rucket.service.geo.membership.former_peers import record_removal_of_peers
-from rucket.service.geo.permissions.grant_order import claimed_position
+from rucket.service.geo.permissions.grant_order import announced_position
 from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state import commands
@@ -148,7 +148,7 @@ class Link:
 
     def handshake(self, _name):
         version = cluster_version(self.receiver.site.index)
-        claimed = claimed_position(self.receiver.site.index, self.sender.name)
+        claimed = announced_position(self.receiver.site.index, self.sender.name)
         return RegionHandshake(
             PROTOCOL_VERSION, self.name, self.name, 0, cluster_version=version, claimed=claimed
         )

@@ -5,7 +5,7 @@ import copy
 import msgspec
 import pytest
 
-from rucket.jobs.regions.history import expire_history
+from rucket.jobs.regions.expiry import expire_history
 from rucket.model.buckets.configurations import POLICY
 from rucket.model.identifiers.imported_ids import IMPORTED, imported_id
 from rucket.model.messages.comparison_messages import Horizon

@@ -11,6 +11,7 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DataDirectoryError
 from rucket.runtime.system import SystemRandom
+from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.devices.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.devices.device_preparation import (
     DeviceOwner,
@@ -20,14 +21,13 @@ from rucket.store.blobs.devices.device_preparation import (
     record_drained,
     record_forgotten,
 )
-from rucket.store.blobs.devices.device_records import DeviceUse
 from rucket.store.blobs.files.file_blobs import FileBlobs
 from tests.simulator.breakable_disk import BreakableDisk, Fault
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rucket.store.blobs.devices.device_records import KnownDevice
+    from rucket.store.blobs.device_records import KnownDevice
 
 _NODE = "0123456789abcdef"
 

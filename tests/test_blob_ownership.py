@@ -11,12 +11,12 @@ _JOBS = (
     "cluster/blobs/repair_transfers.py",
     "cluster/blobs/replica_repair.py",
     "cluster/blobs/slot_building.py",
-    "cluster/blobs/surplus_removal.py",
+    "cluster/blobs/surplus_deletion.py",
     "cluster/blobs/surplus_replicas.py",
-    "store/blobs/draining.py",
-    "store/blobs/old_device_copy.py",
+    "store/blobs/evacuation/draining.py",
+    "store/blobs/evacuation/old_device_copy.py",
     "store/blobs/quarantine.py",
-    "store/blobs/rescue.py",
+    "store/blobs/evacuation/rescue.py",
 )
 _CHANGES = {
     "_delete",
@@ -32,9 +32,9 @@ _CHANGES = {
 _EXCEPTIONS = {
     # `BlobFetcher._finish` calls these two functions while it owns the blob.
     ("cluster/blobs/slot_building.py", "remove_duplicate"),
-    ("cluster/blobs/surplus_removal.py", "_delete"),
+    ("cluster/blobs/surplus_deletion.py", "_delete"),
     # This removes the copy of a blob that no object needs any more.
-    ("store/blobs/rescue.py", "remove_device_copies"),
+    ("store/blobs/evacuation/rescue.py", "remove_device_copies"),
 }
 
 

@@ -44,7 +44,7 @@ _IMPLEMENTATIONS = {
     "disk/os_disk.py": {"remove", "rename"},
     "ports/blobs.py": {"delete_local"},
     "store/blobs/device_blobs.py": {"delete"},
-    "store/blobs/file_blobs.py": {"delete"},
+    "store/blobs/files/file_blobs.py": {"delete"},
     "store/blobs/node_blobs.py": {"delete", "_delete_file", "delete_from_other_devices"},
     "store/blobs/packed/packed_blobs.py": {"delete"},
 }
@@ -52,9 +52,9 @@ _IMPLEMENTATIONS = {
 
 _EXCEPTIONS = {
     # A writer removes the file that it has just created, or replaces a damaged file atomically.
-    "store/blobs/file_blobs.py": {"abort", "_link_unless_intact"},
+    "store/blobs/files/file_blobs.py": {"abort", "_link_unless_intact"},
     # The only deletion of a live blob's bytes. It needs a census, which is in a higher layer.
-    "cluster/blobs/surplus_removal.py": {"_delete"},
+    "cluster/blobs/surplus_deletion.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
     "store/blobs/quarantine.py": {"_move_file", "_remove_target", "_store"},
     # Removes the list of awaited nodes.
@@ -83,7 +83,7 @@ _WITHOUT_BLOB_FILES = (
     "backup/node_files.py",
     "backup/scratch.py",
     "datadir/damaged_metadata.py",
-    "daemon/index_repair.py",
+    "daemon/repair/index_repair.py",
     "daemon/machine/metadata_move.py",
     "datadir/data_directory.py",
     "datadir/disk_adoption.py",
@@ -103,8 +103,8 @@ _WITHOUT_BLOB_FILES = (
     "net/sockets/unix_sockets.py",
     "observe/metrics/metric_directory.py",
     "store/access_log_spool.py",
-    "store/blobs/device_flags.py",
-    "store/blobs/device_preparation.py",
+    "store/blobs/devices/device_flags.py",
+    "store/blobs/devices/device_preparation.py",
     "store/checkpoints/",
     "store/history/",
     "store/index/",
@@ -120,7 +120,7 @@ _UNPUBLISHED_CALLERS = {
     "cluster/blobs/fragment_writers.py",
     "cluster/blobs/replicated_blobs.py",
     "cluster/blobs/write_quorum.py",
-    "service/blob_batching.py",
+    "service/data/blob_batching.py",
     "service/s3/compressing.py",
     "service/s3/content_moving.py",
     "service/geo/refetch/fetching.py",

@@ -23,13 +23,13 @@ _ALLOWED = {
     "observe/metrics/metric_directory.py",
     # These look for unrelated entries, and never open or delete them.
     "store/empty_directories.py",
-    "config/minio.py",
+    "config/from_minio/minio.py",
     # This copies every entry.
     "daemon/machine/metadata_move.py",
     # These list other directories than Rucket's.
     "console/assets.py",
-    "daemon/process_control.py",
-    "daemon/stuck_readers.py",
+    "daemon/children/process_control.py",
+    "daemon/children/stuck_readers.py",
     "datadir/declared_mounts.py",
     "disk/audit_file.py",
     "disk/physical_disks.py",

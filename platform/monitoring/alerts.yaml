@@ -452,6 +452,15 @@ groups:
       summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have different root keys
       description: Clients of the root user lose access in a failover, and a replaced key may still work.
       runbook: docs/reference/alerts.md#rucketrootkeysdiffer
+  - alert: RucketRegionOutdated
+    expr: max by (region, exported_region) (rucket_region_outdated) > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Region {{ $labels.region }} refuses region {{ $labels.exported_region }}, which must be upgraded
+      description: Its cluster version is too old for this release, so changes wait in both directions.
+      runbook: docs/reference/alerts.md#rucketregionoutdated
   - alert: RucketRegionClockWrong
     expr: rucket_hlc_ahead_seconds > 0.01 and increase(rucket_hlc_waits_total[10m]) > 0
     for: 5m

@@ -48,7 +48,6 @@ from rucket.service.geo.refetch import notes as refetch
 from rucket.service.identity import resealing
 from rucket.service.region_support import (
     PEER_VERSION,
-    regions_without_guarantees,
 )
 from rucket.state import job_controls, kept_tolerance
 from rucket.state.changes import EntityChange
@@ -337,7 +336,7 @@ KINDS_OF_NOTES = (
         "geo/eu",
         "version",
         lambda r: r.store("geo/eu", PEER_VERSION.update(9)),
-        lambda r: regions_without_guarantees(r.index, ["eu"]),
+        lambda r: ["eu"] if PEER_VERSION.read(r.index, "geo/eu") < 9 else [],
     ),
     Kind(
         "removals",

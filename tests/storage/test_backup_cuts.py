@@ -43,7 +43,7 @@ SITES = [
         "backup/node_files.py",
         "store/small_documents.py",
         "store/checkpoints/files.py",
-        "store/blobs/file_blobs.py",
+        "store/blobs/files/file_blobs.py",
     )
     # No backup calls it: `test_document_cuts` has its mutants.
     if not site.function.endswith(".create_small_file")

@@ -267,7 +267,7 @@ def test_a_rescue_that_was_cut_goes_on(stored: _Stored) -> None:
                 _check(stored, later.image, label, is_source_gone=True)
 
 
-@pytest.mark.parametrize("site", sites_in_source("store/blobs/file_blobs.py"), ids=str)
+@pytest.mark.parametrize("site", sites_in_source("store/blobs/files/file_blobs.py"), ids=str)
 def test_each_sync_of_a_copy_is_needed(stored: _Stored, site: Site) -> None:
     """One that is left out is caught."""
 

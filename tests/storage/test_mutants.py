@@ -28,7 +28,7 @@ SITES = [
     site
     for site in sites_in_source(
         "store/wal",
-        "store/blobs/file_blobs.py",
+        "store/blobs/files/file_blobs.py",
         "store/blobs/packed",
         "store/checkpoints/files.py",
         "store/small_documents.py",

@@ -60,7 +60,7 @@ def _if_supported(feature):
         print(f"this release lacks {feature}")
 
 
-def fill(server, *, has_iam):
+def fill(server, *, has_iam, has_groups):
     """Stores the sample, and returns the access keys that the server has generated."""
     s3 = client(server)
     create = ("admin", "user", "create", "carol", "--access-key-id", CAROL.access_key)
@@ -78,7 +78,7 @@ def fill(server, *, has_iam):
     ):
         with _if_supported(feature):
             store(s3)
-    return _store_identities(client(server, ALICE, "iam")) if has_iam else {}
+    return _store_identities(client(server, ALICE, "iam"), has_groups) if has_iam else {}
 
 
 def _store_objects(s3):
@@ -162,15 +162,18 @@ def _store_permissions(server, s3):
     s3.put_bucket_policy(Bucket="shared", Policy=policy)
 
 
-def _store_identities(iam):
-    iam.create_group(GroupName="team")
-    document = _policy(_statement("Allow", None, "team/*"))
-    iam.put_group_policy(GroupName="team", PolicyName="read", PolicyDocument=document)
+def _store_identities(iam, has_groups):
+    policy = {"PolicyName": "read", "PolicyDocument": _policy(_statement("Allow", None, "team/*"))}
+    if has_groups:
+        iam.create_group(GroupName="team")
+        iam.put_group_policy(GroupName="team", **policy)
     keys = {}
     for name in ("member", "disabled", "revoked", "outsider"):
         iam.create_user(UserName=name)
-        if name != "outsider":
+        if name != "outsider" and has_groups:
             iam.add_user_to_group(GroupName="team", UserName=name)
+        elif name != "outsider":
+            iam.put_user_policy(UserName=name, **policy)
         key = iam.create_access_key(UserName=name)["AccessKey"]
         keys[name] = key["AccessKeyId"], key["SecretAccessKey"]
     iam.update_access_key(UserName="disabled", AccessKeyId=keys["disabled"][0], Status="Inactive")
@@ -208,7 +211,8 @@ def observe(server, keys):
     found["carol's buckets"] = outcome(client(server, CAROL).list_buckets)
     if keys:
         iam = client(server, ALICE, "iam")
-        found["team"] = outcome(iam.get_group, GroupName="team")
+        if isinstance(team := outcome(iam.get_group, GroupName="team"), dict):
+            found["team"] = team
         for name in keys:
             found[f"keys of {name}"] = outcome(iam.list_access_keys, UserName=name)
     return {name: value for name, value in found.items() if value != "NotImplemented"}

@@ -136,8 +136,7 @@ def test_the_unsent_changes_of_two_regions_arrive(mode, release, tmp_path, stack
             _WAIT_S,
             retry_on=(ClientError,),
         )
-        if manifest["keys"]:
-            wait_until(lambda it=server: is_revoked(it), "the deleted key is refused")
+        wait_until(lambda it=server: is_revoked(it), "the deleted key is refused")
     conflicts = wait_until(lambda: _query(servers[0], "geo", "conflicts")["versions"], "a conflict")
     assert [each["key"] for each in conflicts] == ["both"]
 

@@ -29,13 +29,14 @@ def _write(mode, release, scratch, stack):
         if not is_since(release, "363736f"):
             del server.config["storage"]["encryption"]["customer_keys_without_tls"]
     start_together(servers, stack, _WAIT_S)
-    has_iam = is_since(release, "483398b")
-    if has_iam:  # A new cluster of these releases refuses IAM requests for a moment.
+    has_iam, has_groups = is_since(release, "363736f"), is_since(release, "483398b")
+    if has_groups:  # A new cluster of these releases refuses IAM requests for a moment.
         iam = sample.client(first, ALICE, "iam")
         wait_until(lambda: iam.create_group(GroupName="first"), "IAM", retry_on=(ClientError,))
-    keys = sample.fill(first, has_iam=has_iam)
+    keys = sample.fill(first, has_iam=has_iam, has_groups=has_groups)
     manifest = {"keys": keys, "seen": sample.observe(first, keys)}
-    if is_since(release, "363736f"):
+    if has_iam:
+        assert manifest["seen"]["member reads team/file"] is True
         assert all(manifest["seen"][f"{it} reads for-{it}"] is True for it in ("bob", "carol"))
     if mode != "cluster" or is_since(release, "503679c"):
         sample.run_command(first, "backup", deployment.directory / "backup")
@@ -61,16 +62,15 @@ def _diverge(first, second, manifest):
 
     def has_everything():
         other_s3.head_object(Bucket="apart", Key="deleted")
-        return sample.observe(second, keys)["member reads team/file" if keys else "plain: keys"]
+        return sample.observe(second, keys)["member reads team/file"] is True
 
     wait_until(has_everything, "replication", _WAIT_S, retry_on=(ClientError,))
     wait_until(lambda: _objects(first, keys) == _objects(second, keys), "all objects", _WAIT_S)
     manifest["alone"] = []
     second.kill()
     s3.delete_object(Bucket="apart", Key="deleted")
-    if keys:
-        iam = sample.client(first, ALICE, "iam")
-        iam.delete_access_key(UserName="member", AccessKeyId=keys["member"][0])
+    iam = sample.client(first, ALICE, "iam")
+    iam.delete_access_key(UserName="member", AccessKeyId=keys["member"][0])
     for server in (first, second):
         if server is second:
             second.start(ready_timeout_s=_WAIT_S)

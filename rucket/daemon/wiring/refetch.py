@@ -43,7 +43,7 @@ def build_refetch(
         return f"{lost} {len(devices.forgotten)}" + (f" {returns}" if returns else "")
 
     jobs = [
-        RefetchJob(context, VersionFetcher(context, sources, space.claim), metrics).job(),
+        RefetchJob(context, VersionFetcher(context, sources, space.reserve), metrics).job(),
         SuspectSearch(context, readers).job(),
         PresenceCheck(context, readers).job(),
         DigestCheck(context, readers, throttle).job(),

@@ -155,13 +155,11 @@ class CoordinatedRegions:
 
     Attributes:
         streams, links: the connections of replication streams and of gateways.
-        outdated: the regions that reject coordination requests, as the previous release does.
     """
 
     def __init__(self, scheduler: Scheduler, encryption: Mapping[str, ObjectEncryption]) -> None:
         self.streams, self.links = Ways(scheduler), Ways(scheduler)
         self.links.regions = self.streams.regions
-        self.outdated: set[str] = set()
         settings = WorldSettings(make_app=self._serve, gateway_count=1)
         self.regions = {
             name: _Region(
@@ -185,15 +183,13 @@ class CoordinatedRegions:
 
     def _serve(self, gateway: ServiceContext, observer: RequestObserver) -> Application:
         s3 = make_app(gateway, observer)
-        hidden = RegionCommits(gateway.commits, gateway.settings.region)  # Hides the coordinator.
-        current = RegionsApp(gateway, s3)
-        previous = RegionsApp(replace(gateway, commits=hidden), s3)
+        regions_app = RegionsApp(gateway, s3)
 
         async def serve(scope: Scope, receive: Receive, send: Send) -> None:
             app = s3
             is_forwarded = FORWARDED_HEADER.encode() in dict(scope["headers"])
             if is_forwarded or scope["raw_path"].startswith(PATH.encode()):
-                app = previous if gateway.settings.region in self.outdated else current
+                app = regions_app
             await app({**scope, IS_OVER_CONNECTION_LIMIT: False}, receive, send)
 
         return serve

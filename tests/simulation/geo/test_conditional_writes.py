@@ -214,18 +214,3 @@ def test_a_regional_bucket_evaluates_conditions_in_each_region() -> None:
         assert statuses == [200, 200, 200]
 
     run_coordinated(story)
-
-
-@pytest.mark.parametrize("outdated", [{"eu"}, {"ap", "us"}])
-def test_conditional_writes_work_beside_regions_of_the_previous_release(outdated: set[str]) -> None:
-    """Such regions reject the coordination requests."""
-
-    async def story(regions: CoordinatedRegions) -> None:
-        await prepare(regions)
-        regions.outdated = outdated
-        for name in sorted(set(NAMES) - outdated):
-            assert (await write(regions, name, "put", name, CREATE)).status == 200
-            assert (await write(regions, name, "put", name, CREATE)).status == 412
-        await regions.converge()
-
-    run_coordinated(story)

@@ -225,19 +225,6 @@ def test_a_global_move_reaches_a_region_that_is_still_receiving_the_source():
     run_coordinated(story)
 
 
-def test_an_earlier_release_receives_the_data_first(monkeypatch):
-    monkeypatch.setattr(renames, "find_former_version", lambda *_: None)
-
-    async def story(regions):
-        await _prepare(regions)
-        regions.outdated = {"us"}
-        regions.stall_replication()
-        await _move(regions, "one/key", "two/key")
-        await _watch(regions, "one/key", "two/key")
-
-    run_coordinated(story)
-
-
 @pytest.mark.parametrize("versioning", ["", "Enabled"])
 def test_the_source_stays_while_its_replacement_is_unreadable(monkeypatch, versioning):
     def fail(*_):

@@ -141,18 +141,10 @@ class Way:
             "PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", encode_piece(data)
         )
 
-    async def read_keys(self, request: KeyRequest) -> KeyReply | None:
+    async def read_keys(self, request: KeyRequest) -> KeyReply:
         """See `PeerRegion.read_keys`."""
-        body = await self._post("/keys", encode_message(request))
-        return None if body is None else decode_message(body, KeyReply)
-
-    async def _post(self, path: str, body: bytes) -> bytes | None:
-        headers = {"content-length": str(len(body))}
-        request = HttpRequest("POST", (PATH + path).encode(), b"", headers, body)
-        response = await self._ways.request(self._source, self.name, request)
-        if response.status not in (200, 404):
-            raise RegionRejectedError(f"region {self.name} refuses: {response.body!r}")
-        return response.body if response.status == 200 else None
+        data = await self._send_request("POST", "/keys", encode_message(request))
+        return decode_message(data, KeyReply)
 
     async def _send_request(
         self, method: str, path: str, body: bytes = b"", query: str = ""

@@ -304,7 +304,7 @@ async def test_a_region_without_geo_settings_purges_nothing():
 GUARDED_MODULES = {
     "bucket_replication/local_target.py",
     "bucket_replication/sender.py",
-    "regions/history.py",
+    "regions/expiry.py",
     "lifecycle/lifecycle_actions.py",
     "regions/comparison_pass.py",  # It follows an operator's decision, or a peer's own deletion.
 }

@@ -203,13 +203,13 @@ async def test_a_read_that_is_attempted_twice_counts_once():
     async with Store() as store:
         await store.limit_bucket(read_requests_per_s=2)
         await store.limit(USER_RATE_LIMITS, read_requests_per_s=2)
-        serve = store.gateways[0]._serve_s3_operation
+        serve = store.gateways[0]._s3.serve
 
         async def serve_twice(*arguments):
             await serve(*arguments)
             return await serve(*arguments)
 
-        store.gateways[0]._serve_s3_operation = serve_twice
+        store.gateways[0]._s3.serve = serve_twice
         assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
 
 

@@ -65,10 +65,9 @@ class Store(World):
     """Nodes on one index. A store without names is a single server, whose name is empty."""
 
     def __init__(self, names=NAMES, version=SHARED_SETTINGS_VERSION):
-        super().__init__()
+        super().__init__(version=version)
         self.commits.__class__ = TimedCommits
         self.names, self.nodes, self._declarations = names, {}, {}
-        self.apply(c.RaiseClusterVersion, version)
         for name in names:
             self.apply(c.ChangeClusterNode, name, "127.0.0.1:1")
 

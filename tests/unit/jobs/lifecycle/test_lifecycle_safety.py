@@ -17,12 +17,11 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.identifiers.version_ids import version_id_of
-from rucket.model.messages.comparison_messages import CompareReply, Gap, PassReport, Verdicts
+from rucket.model.messages.comparison_messages import CompareReply, PassReport, Verdicts
 from rucket.model.messages.key_messages import KeyReply, KeyRequest
 from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     Batch,
-    BatchResponse,
     RegionHandshake,
     decode_message,
     encode_message,
@@ -38,6 +37,7 @@ from rucket.service.geo.recovery import catch_up, key_histories
 from rucket.service.geo.recovery.old_state import IncompleteStateError
 from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.state import commands
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position, find_bucket, find_object
 from tests.unit.service.replicating_sites import settle
@@ -72,7 +72,6 @@ class Link:
         self.home, self.other = home.site, other.site
         self.fault = ""
         self.sent_hlc = 0
-        self.cluster_version = 0
         self.is_stalled = False
 
     async def flush(self):
@@ -90,7 +89,7 @@ class Link:
         sent = {region: self.sent_hlc + (self.fault == "lost data")}
         told = {} if self.fault == "full sync" else sent
         identity = PROTOCOL_VERSION, self.name, self.name, clock.now_ms
-        return RegionHandshake(*identity, told=told, cluster_version=self.cluster_version)
+        return RegionHandshake(*identity, told=told, cluster_version=NEWEST_CLUSTER_VERSION)
 
     async def read_keys(self, request):
         request = decode_message(encode_message(request), KeyRequest)
@@ -107,7 +106,7 @@ class Link:
         response = await IncomingChanges(self.other.gateway).apply(batch)
         if self.fault != "backlog" and not self.is_stalled:
             await self.flush()
-        return BatchResponse(response.results) if self.fault == "old release" else response
+        return response
 
     def run_blocking(self, method, argument):
         return method(argument)
@@ -136,9 +135,9 @@ async def standalone(sites, versioning, **actions):
     return bucket
 
 
-async def two_regions(sites, versioning, version=6, **actions):
-    home = await SiteBucket(await sites.add("us-east-1", version)).create(versioning)
-    other = SiteBucket(await sites.add("other", version))
+async def two_regions(sites, versioning, **actions):
+    home = await SiteBucket(await sites.add("us-east-1")).create(versioning)
+    other = SiteBucket(await sites.add("other"))
     await set_rule(home, **actions)
     await settle(home.site, other.site)
     await set_comparison(home, report())
@@ -154,10 +153,9 @@ def lifecycle(bucket, link=None, before_commit=None, observer=None):
     return LifecyclePass(context, observer, 1, regions=[link] if link else [], region_tasks=link)
 
 
-@pytest.mark.parametrize("fault", ["", "old release"])
-async def test_a_rule_that_another_region_removed_is_not_applied(sites, fault):
+async def test_a_rule_that_another_region_removed_is_not_applied(sites):
     home, other, link = await two_regions(sites, "", **EXPIRE)
-    name, link.fault = await home.put(), fault
+    name = await home.put()
     await set_rule(other)
 
     assert await lifecycle(home, link).run() == 0
@@ -168,8 +166,6 @@ async def test_a_rule_that_another_region_removed_is_not_applied(sites, fault):
     ("fault", "reason"),
     [
         ("unreachable", "region other is unavailable"),
-        ("full sync", "has not finished backfilling"),
-        ("lost data", "has not finished backfilling"),
         ("backlog", "have not arrived yet"),
     ],
 )
@@ -190,10 +186,9 @@ async def test_the_job_reports_why_it_waits_and_resumes(sites, fault, reason):
     assert (home.current(), job.holds(), observer.waiting_s) == (None, [], 0)
 
 
-@pytest.mark.parametrize("version", [4, 5, 6])
 @pytest.mark.parametrize("versioning", VERSIONING)
-async def test_an_expiration_reaches_the_other_region(sites, versioning, version):
-    home, other, link = await two_regions(sites, versioning, version, **EXPIRE)
+async def test_an_expiration_reaches_the_other_region(sites, versioning):
+    home, other, link = await two_regions(sites, versioning, **EXPIRE)
     await other.put()
     await link.flush()
 
@@ -343,31 +338,6 @@ async def test_a_leader_without_a_majority_waits(sites):
 
     with pytest.raises(IncompleteStateError, match="index is up to date"):
         await lifecycle(bucket).run()
-
-
-def gap(key):
-    return Gap("bucket", key, "version", 1, 1, is_delete_marker=False)
-
-
-@pytest.mark.parametrize("write", [SiteBucket.put, SiteBucket.delete])
-@pytest.mark.parametrize(
-    "inbound",
-    [
-        None,
-        report(unrepaired_count=1),
-        report(undecided_count=1, gaps=(gap("key"),)),
-        report(undecided_count=2, gaps=(gap("another"),)),
-    ],
-    ids=["not compared", "unrepaired", "undecided", "unlisted"],
-)
-async def test_no_marker_is_added_or_removed_while_a_version_may_be_missing(sites, write, inbound):
-    home, _, link = await two_regions(sites, "Enabled", **EXPIRE)
-    await write(home)
-    await set_comparison(home, inbound)
-    assert await lifecycle(home, link).run() == 0
-
-    await set_comparison(home, report(undecided_count=1, gaps=(gap("another"),)))
-    assert await lifecycle(home, link).run() == 1
 
 
 @pytest.mark.parametrize("writer", [0, 1])
@@ -548,16 +518,6 @@ async def test_a_version_that_no_stream_will_deliver_holds_only_its_key(sites, c
 
     assert [scope for _, scope in await run_pass(home, link)] == ["bucket/key"]
     assert visible(home, "key", "log") == ["key"]
-
-
-async def test_an_earlier_release_with_changes_from_a_lost_region_holds_everything(sites):
-    home, _, link = await two_regions(sites, "", **EXPIRE)
-    await home.put()
-    state = PairState(peer_incarnation=b"1", inbound=report())
-    await commit_notes(home.site.gateway, PAIRS["other"].update(state), LOSS.update(2))
-
-    with pytest.raises(IncompleteStateError, match="changes from a lost region"):
-        await lifecycle(home, link).run()
 
 
 async def test_a_last_marker_waits_only_for_the_deletions_of_its_own_key(sites):

@@ -155,13 +155,6 @@ def test_the_budget_of_all_jobs_limits_an_urgent_repair():
     assert node.mib_per_s(budget=30 * MIB, duration_s=5) == pytest.approx(30)
 
 
-def test_repair_uses_one_thread_while_a_peer_cannot_report_its_latency():
-    node = Node()
-    node.counts = None
-
-    assert node.mib_per_s() == pytest.approx(THREAD_MIB_PER_S, rel=0.05)
-
-
 def test_routine_checks_do_not_poll_other_nodes():
     node = Node()
     node.is_repairing = False

@@ -12,7 +12,13 @@ from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
 from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
-from rucket.model.messages.region_messages import RegionHandshake, decode_message, encode_message
+from rucket.model.messages.key_messages import KeyReply
+from rucket.model.messages.region_messages import (
+    Batch,
+    RegionHandshake,
+    decode_message,
+    encode_message,
+)
 from rucket.model.records import Content, StreamPosition
 from rucket.observe.metrics.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
@@ -44,7 +50,7 @@ class Region:
 
     def __init__(self, deployment, name):
         self.name, self._deployment = name, deployment
-        self.is_down = self.is_old_release = False
+        self.is_down = False
         self.jobs = {}
 
     async def start_empty(self, index=None):
@@ -111,8 +117,6 @@ class Region:
     async def compare(self, request):
         if self.is_down:
             raise RegionUnreachableError(f"region {self.name} is not responding")
-        if self.is_old_release:
-            return None
         sent = encode_message(request)
         reply = await respond_to_comparison(self.context, decode_message(sent, CompareRequest))
         received = encode_message(reply)
@@ -120,8 +124,8 @@ class Region:
         self._deployment.sent_bytes += len(sent) + len(received)
         return decode_message(received, CompareReply)
 
-    async def read_keys(self, _request):
-        return None
+    async def read_keys(self, request):
+        return KeyReply((), Batch(self.name, (), ()), len(request.objects), "")
 
     def handshake(self, _name):
         now_ms, version = self._deployment.clock.now_ms, cluster_version(self.index)
@@ -148,7 +152,7 @@ class Deployment:
         for _ in range(seconds):
             self.clock.now_ms += 1000
             for region in self.regions.values():
-                for job in () if region.is_down or region.is_old_release else region.jobs.values():
+                for job in () if region.is_down else region.jobs.values():
                     while not (await job.step()).pause_s:
                         pass
 

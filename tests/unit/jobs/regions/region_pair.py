@@ -13,8 +13,10 @@ from rucket.model.errors import (
     OperatingError,
     RegionRejectedError,
 )
+from rucket.model.messages.key_messages import KeyReply
 from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
+    Batch,
     BatchResponse,
     RegionHandshake,
     Result,
@@ -71,8 +73,8 @@ class StoringPeer:
             self.acls[change.key] = change.metadata.acl
         return Result.TAKEN
 
-    def read_keys(self, _request):
-        return None
+    def read_keys(self, request):
+        return KeyReply((), Batch(self.name, (), ()), len(request.objects), "")
 
     def open_upload(self, request):
         return UploadState(request.name.encode())

@@ -1,10 +1,8 @@
 """An imported version counts as replicated only once it has arrived, however old its date is."""
 
 import pytest
-from msgspec.structs import replace
 
 from rucket.model.buckets.replication import DestinationBucket
-from rucket.model.identifiers.imported_ids import imported_id
 from rucket.model.objects.imports import ImportControl, import_of
 from rucket.model.records import Content
 from rucket.service.bucket_replication.administration import retry_replication
@@ -13,10 +11,7 @@ from rucket.service.imports.passes import ImportPass
 from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.support.object_import import SOURCE, version
-from tests.unit.fakes import SETTINGS
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
-from tests.unit.jobs.regions.region_pair import synced_pair
-from tests.unit.service.site_buckets import METADATA
 
 
 @pytest.mark.parametrize("fault", ["", "truncated log", "refusal"])
@@ -57,21 +52,3 @@ def test_a_target_receives_the_versions_in_order_when_the_import_ends(fault):
         assert world.status(HERE, "a") == "COMPLETED"
 
     world.run(scenario())
-
-
-async def test_an_older_region_receives_imported_versions_after_its_upgrade():
-    async with synced_pair() as pair:
-        pair.apply(commands.ChangeImport, 1, "bucket", "begin", SOURCE, "pass", SETTINGS.region)
-        new = replace(METADATA, hlc=1, version_id=imported_id(b"", b"", 1, "null"))
-        terms = commands.ImportTerms("pass")
-        pair.apply(commands.MergeVersion, 1, "bucket", "a", new, Content(b"x"), imported=terms)
-        await pair.run()
-        assert (pair.peer.objects, pair.status("a")) == ({}, "PENDING")
-        assert "Upgrade that region" in (await pair.view()).reason
-
-        old = pair.peer.handshake
-        pair.peer.handshake = lambda name: replace(
-            old(name), cluster_version=NEWEST_CLUSTER_VERSION
-        )
-        await pair.run()
-        assert (pair.peer.objects, pair.status("a")) == ({"a": b"x"}, "COMPLETED")

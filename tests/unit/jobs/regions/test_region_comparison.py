@@ -305,19 +305,17 @@ async def test_a_version_from_an_old_backup_does_not_undo_a_purged_deletion():
         assert not eu.newest("key")
 
 
-@pytest.mark.parametrize("cause", ["not responding", "Upgrade that region", "paused"])
+@pytest.mark.parametrize("cause", ["not responding", "paused"])
 async def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause):
     async with empty_regions() as (_deployment, eu, us):
         await _share_bucket(eu, "key")
-        us.is_down, us.is_old_release = cause == "not responding", cause.startswith("Upgrade")
+        us.is_down = cause == "not responding"
         await us.commit(pause_job, "region-comparison", is_paused=cause == "paused")
         view = await eu.verify()
         assert view.result == view_comparison(eu.context).result == "unknown"
         assert cause in view.regions[0].reason
-        obstacle = notes.PAIRS["us"].read(eu.index).obstacle
-        assert obstacle.is_unsupported == us.is_old_release
 
-        us.is_down = us.is_old_release = False
+        us.is_down = False
         await us.commit(pause_job, "region-comparison", is_paused=False)
         assert (await eu.verify()).result == "equal"
 

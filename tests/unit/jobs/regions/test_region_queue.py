@@ -2,13 +2,10 @@
 
 import asyncio
 
-import pytest
-
-from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import OverloadedError
-from rucket.model.messages.region_messages import SentRemoval, SentVersion
-from rucket.state.commands import ChangeObject, DeleteObject, ObjectChanges, PutBucketConfiguration
-from tests.unit.jobs.regions.region_pair import LARGE, SMALL, synced_pair
+from rucket.model.messages.region_messages import SentVersion
+from rucket.state.commands import ChangeObject, ObjectChanges
+from tests.unit.jobs.regions.region_pair import LARGE, synced_pair
 
 PUBLIC = (
     b'{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", '
@@ -20,22 +17,6 @@ def _record_batches(pair):
     batches, send = [], pair.peer.send_changes
     pair.peer.send_changes = lambda batch: batches.append(batch) or send(batch)
     return batches
-
-
-@pytest.mark.parametrize("size_bytes", [SMALL, LARGE])
-async def test_an_earlier_release_gets_no_policy_before_the_deletions_that_precede_it(size_bytes):
-    async with synced_pair() as pair:
-        pair.put("secret")
-        await pair.run()
-        batches = _record_batches(pair)
-        pair.put("backlog", size_bytes)
-        pair.apply(DeleteObject, 1, "secret", bucket_name="bucket", region="us")
-        pair.apply(PutBucketConfiguration, 1, "bucket", POLICY, PUBLIC, region="us")
-        await pair.run()
-
-    deletes = [any(isinstance(change, SentRemoval) for change in each.changes) for each in batches]
-    grants = [any(POLICY in state.changed for state in each.buckets) for each in batches]
-    assert deletes.index(True) < grants.index(True)
 
 
 async def test_a_large_version_is_completed_with_its_current_acl():

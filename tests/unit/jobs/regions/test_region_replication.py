@@ -23,7 +23,6 @@ from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.progress.arrival import arrival_status
 from rucket.service.geo.progress.stream_notes import STATE
 from rucket.service.geo.sending.outgoing import OutgoingChanges
-from rucket.service.region_support import regions_without_iam_records
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.commands import (
     JoinRegions,
@@ -378,17 +377,3 @@ async def test_entities_are_withheld_until_the_other_region_is_upgraded() -> Non
         await follow(_stream(ports, node))
     node.tasks.close()
     assert ports.received == [SentEntity]
-
-
-async def test_a_region_without_iam_records_is_noted_until_its_upgrade() -> None:
-    ports = _UpgradingPorts()
-    ports.log.committed(RaiseClusterVersion(ports.log.new_id(), 5))
-
-    node, noted = Node(), []
-    for version in (3, 4, 5):
-        ports.version = version
-        await _stream(ports, node).step()
-        noted.append(regions_without_iam_records(ports.log.index, [ports.name]))
-    node.tasks.close()
-
-    assert noted == [[ports.name], [ports.name], []]

@@ -1,6 +1,12 @@
 """What members of different releases understand of each other's first message."""
 
-from rucket.net.cluster.member_handshake import decode_member_hello, encode_member_hello
+import pytest
+
+from rucket.net.cluster.member_handshake import (
+    UnknownHelloError,
+    decode_member_hello,
+    encode_member_hello,
+)
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 
 SIZE_BEFORE_BYTES = 8
@@ -15,8 +21,9 @@ def test_a_member_that_holds_its_upgrade_back_says_what_it_knows() -> None:
     )
 
 
-def test_a_member_of_an_earlier_release_knows_what_it_announces() -> None:
+def test_a_member_of_an_earlier_release_is_refused() -> None:
     """Its hello is shorter."""
     hello = encode_member_hello(OLDEST_CLUSTER_VERSION)[:SIZE_BEFORE_BYTES]
 
-    assert decode_member_hello(hello) == (OLDEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION)
+    with pytest.raises(UnknownHelloError, match="Stop all nodes"):
+        decode_member_hello(hello)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rucket.model.errors import RegionRejectedError
-from tests.unit.net.regions.stub_regions import BATCH, SECRET, Node, region
+from tests.unit.net.regions.stub_regions import BATCH, SECRET, Node, region, request_counts
 
 
 def test_a_node_with_a_wrong_secret_is_skipped_and_receives_nothing():

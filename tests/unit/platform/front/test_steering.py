@@ -198,7 +198,7 @@ async def test_a_restart_does_not_move_clients_to_a_region_that_lacks_writes(tmp
             assert await (await lab.connect()).get() == "us"
 
 
-async def test_clients_return_to_an_old_release_only_after_a_chosen_delay(tmp_path):
+async def test_clients_never_return_to_a_region_that_cannot_confirm_its_state(tmp_path):
     async with scripted_lab(tmp_path) as lab:
         lab.eu.is_old = lab.us.is_old = True
         async with lab.front():
@@ -207,9 +207,9 @@ async def test_clients_return_to_an_old_release_only_after_a_chosen_delay(tmp_pa
             lab.eu.is_ready = True
             await lab.await_waiting("region eu cannot confirm")
         async with lab.front(return_after_s=0):
-            await lab.await_region("eu")
+            await lab.await_waiting("region eu cannot confirm")
 
-            assert "region us cannot confirm" in (await lab.pin("us")).refusal
+            assert "region eu cannot confirm" in (await lab.pin("eu")).refusal
 
 
 async def test_a_process_follows_its_standby_and_moves_no_clients_itself(tmp_path):

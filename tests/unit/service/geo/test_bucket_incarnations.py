@@ -42,7 +42,7 @@ from rucket.state.buckets.incarnations import (
 )
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange
 from rucket.state.rows import applied_position
-from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
+from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.jobs.regions.restrictions.lanes import OWNER, acl, connected, deliver_all, public
@@ -409,32 +409,6 @@ async def test_the_owner_can_open_a_forgotten_bucket_again(sites):
     for region in regions:
         assert suspended(region) == []
         assert region.allows("private", ROOT, "met")
-
-
-@pytest.mark.parametrize("history", ["created", "recreated", "restored"])
-@pytest.mark.parametrize("order", [1, -1])
-@pytest.mark.parametrize("old", [0, 1])
-async def test_a_region_of_the_previous_release_converges(sites, history, order, old):
-    regions = (await connected(sites, "eu", "us", last_version=8))[:: 1 if old else -1]
-    first, second = regions
-    await first.create("met")
-    await first.configure(LIFECYCLE, b"rules", "met")
-    if history != "created":
-        await settle(first.site, second.site)
-        await second.configure(LIFECYCLE, None, "met")
-        await remove_bucket(second)
-    await first.put("private", "met")
-    if history != "restored":
-        await second.create("met")
-        await second.configure(POLICY, PUBLIC, "met")
-
-    await settle(*[first.site, second.site][::order])
-
-    states = [bucket_state(each.site.index, "met") for each in regions]
-    assert states[0].bucket.configurations == states[1].bucket.configurations
-    assert states[old].incarnations == ()
-    for region, state in zip(regions, states[::-1], strict=True):
-        assert not is_merge_needed(region.site.index, state, is_needed=False)
 
 
 async def renamed(sites):

@@ -8,17 +8,14 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.ports.index import Table
-from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.service.identity import user_administration
 from rucket.service.identity.principals import resolve_role
 from rucket.service.identity.users import find_credentials
-from rucket.service.region_support import LACKS_IAM
 from rucket.state.changes import AccessKeyChange, EntityChange, UserChange
-from rucket.state.commands import NoteStream
 from rucket.state.iam.kinds import RECORD
 from rucket.state.rows import ACCESS_KEY, USER
 from tests.unit.service.replicating_sites import Site, Sites, settle
-from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
+from tests.unit.wire.iam_client import Iam, document, service_model, trusting
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -192,25 +189,6 @@ async def test_nothing_is_usable_before_its_restrictions_have_arrived(sites: Sit
         allowed.append(await ada.at(us.gateway).may_list())
 
     assert allowed == [set(), set(), {"Users", "Groups"}]
-
-
-async def test_users_cannot_be_restricted_while_a_region_would_ignore_it(sites: Sites) -> None:
-    site = await sites.add("eu")
-    iam = Iam(site.gateway)
-    await iam.CreateUser(UserName="ada", PermissionsBoundary=S3_FULL)
-    await site.commit(NoteStream, f"{STREAM_PREFIX}other", None, (LACKS_IAM.update(b"1"),))
-
-    await iam.CreateGroup(GroupName="team")
-    await iam.CreateUser(UserName="bea")
-    await iam.DeleteUserPermissionsBoundary(UserName="ada")
-
-    assert (
-        await iam.error_of("AddUserToGroup", GroupName="team", UserName="ada") == "InvalidRequest"
-    )
-    assert (
-        await iam.error_of("CreateUser", UserName="cy", PermissionsBoundary=S3_FULL)
-        == "InvalidRequest"
-    )
 
 
 async def test_a_record_created_while_its_account_is_deleted_is_disabled(sites: Sites) -> None:

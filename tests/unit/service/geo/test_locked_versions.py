@@ -5,10 +5,8 @@ from msgspec.structs import replace
 
 from rucket.model.errors import AccessDenied
 from rucket.model.records import NULL_VERSION, Retention
-from rucket.ports.index import Table
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
 from rucket.state import commands
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.versions.lock_history import without_lifting
 from rucket.state.versions.object_lock import NO_RETENTION
 from rucket.state.versions.object_versions import name_of
@@ -359,24 +357,3 @@ async def test_the_comparison_returns_a_locked_version_and_then_finds_nothing(wa
                 version,
                 True,
             )
-
-
-async def test_regions_differ_until_an_older_region_can_take_a_locked_version_back():
-    async with empty_regions() as (deployment, eu, us):
-        eu.index.put(Table.META, CLUSTER_VERSION, RELEASED.to_bytes(2))
-        await deployment.run(2)
-        await eu.commit(commands.CreateBucket, "bucket", OWNER_ID, versioning="Enabled")
-        await eu.put("key")
-        assert (await eu.verify()).result == "equal"
-        version, hold = name_of(eu.newest("key")), commands.ObjectChanges(legal_hold=True)
-        await us.commit(commands.ChangeObject, us.bucket.bucket_id, "key", version, hold)
-        await eu.delete("key", version)
-        await eu.verify()
-
-        view = await us.verify()
-        await eu.commit(commands.RaiseClusterVersion, 7)
-
-        assert view.result == "different"
-        assert "Upgrade that region" in view.regions[0].reason
-        assert (await us.verify()).result == "equal"
-        assert eu.newest("key").legal_hold

@@ -13,7 +13,6 @@ from rucket.model.errors import ConfigurationError, LimitExceeded
 from rucket.model.messages.region_messages import Result
 from rucket.ports.index import Table
 from rucket.service.geo.receiving.incoming import IncomingChanges
-from rucket.service.geo.recovery import restoring
 from rucket.service.identity import iam, user_administration
 from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_credentials, find_requester
@@ -23,10 +22,11 @@ from rucket.state.iam.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SI
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import USER, find_user
 from rucket.state.rules import user_conversion
-from rucket.state.users.user_view import find_user_by_id, is_converted
+from rucket.state.users.user_view import is_converted
 from rucket.upgrade.user_conversion import finish_user_conversion
 from tests.simulation.geo.administrators import policy
 from tests.simulation.geo.revocations import identities
+from tests.unit.service.old_users import WHOLE_RECORDS, whole_user_records  # noqa: F401
 from tests.unit.service.replicating_sites import Site, Sites, settle
 
 if TYPE_CHECKING:
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 FULL_ACCESS = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 READ_IAM = "arn:aws:iam::aws:policy/IAMReadOnlyAccess"
-WHOLE_RECORDS = 3
-"""The last cluster version in which a user is one record."""
+
+pytestmark = pytest.mark.usefixtures("whole_user_records")
 
 
 @dataclass(frozen=True)
@@ -146,7 +146,7 @@ def _assert_same(*sites: Site) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("revocation", REVOCATIONS)
-@pytest.mark.parametrize("other", ["upgraded", "not upgraded", "upgraded before it reconnects"])
+@pytest.mark.parametrize("other", ["upgraded", "upgraded before it reconnects"])
 @pytest.mark.parametrize("first", ["revocation", "other change"])
 async def test_a_revocation_survives_a_later_change_in_another_region(
     sites: Sites, revocation: str, other: str, first: str
@@ -189,27 +189,9 @@ async def test_a_revocation_survives_a_full_sync(sites: Sites, revocation: str) 
     _assert_same(eu, us)
 
 
-@pytest.mark.parametrize("revocation", REVOCATIONS)
-async def test_a_revocation_arrives_from_a_region_that_is_not_upgraded(
-    sites: Sites, revocation: str
-) -> None:
-    """It also replaces what an upgraded region has written."""
-    revoke, is_revoked = REVOCATIONS[revocation]
-    eu, us = await sites.add("eu"), await sites.add("us", WHOLE_RECORDS)
-    team = await _create_team(eu)
-    await settle(eu, us)
-
-    await revoke(us, team)
-    await _change_something_else(eu, team)
-    await settle(us, eu)
-
-    assert [is_revoked(site, team) for site in (eu, us)] == [True, True]
-    _assert_same(eu, us)
-
-
 @pytest.mark.thorough
 @pytest.mark.parametrize("revocation", REVOCATIONS)
-@pytest.mark.parametrize("version", [WHOLE_RECORDS, 4])
+@pytest.mark.parametrize("version", [WHOLE_RECORDS, 5])
 async def test_a_revocation_survives_an_upgrade_and_a_restore(
     sites: Sites, revocation: str, version: int
 ) -> None:
@@ -229,10 +211,9 @@ async def test_a_revocation_survives_an_upgrade_and_a_restore(
         assert site.problems() == []
 
 
-@pytest.mark.parametrize("version", [WHOLE_RECORDS, 4])
-async def test_a_key_can_be_switched_in_either_region(sites: Sites, version: int) -> None:
-    """A region that has seen a deactivation can undo it, even if it is not upgraded."""
-    eu, us = await sites.add("eu"), await sites.add("us", version)
+async def test_a_key_can_be_switched_in_either_region(sites: Sites) -> None:
+    """A region that has seen a deactivation can undo it."""
+    eu, us = await sites.add("eu"), await sites.add("us")
     team = await _create_team(eu)
     await settle(eu, us)
 
@@ -240,36 +221,6 @@ async def test_a_key_can_be_switched_in_either_region(sites: Sites, version: int
         await _switch(site, team, is_active=number % 2 == 1)
         await settle(eu, us)
         assert [_works(each, team.key_id) for each in (eu, us)] == [number % 2 == 1] * 2
-
-
-async def test_a_region_that_is_not_upgraded_can_undo_only_its_own_disabling(sites: Sites) -> None:
-    """Its record of a root user does not show whether it has seen the other region's change."""
-    eu, us = await sites.add("eu"), await sites.add("us", WHOLE_RECORDS)
-    team = await _create_team(eu)
-    await settle(eu, us)
-
-    for disabler, works in ((us, True), (eu, False)):
-        await _disable(disabler)
-        await settle(eu, us)
-        await _disable(us, is_disabled=False)
-        await settle(eu, us)
-        assert [_works(site, team.root_key_id) for site in (eu, us)] == [works, works]
-
-
-async def test_a_region_that_is_not_upgraded_gets_the_changes_of_two_others(sites: Sites) -> None:
-    """Each of their records lacks the other's change, so the merged record is sent as well."""
-    eu, us, ap = await sites.add("eu"), await sites.add("us"), await sites.add("ap", WHOLE_RECORDS)
-    team = await _create_team(eu)
-    await settle(eu, us, ap)
-    await _switch(eu, team, is_active=False)
-    await _change_something_else(us, team)
-
-    await eu.send(ap)
-    await us.send(ap)
-    await settle(eu, us, ap)
-
-    assert _is_locked_out(ap, team)
-    _assert_same(eu, us, ap)
 
 
 async def test_a_repeated_revocation_counts_and_a_repeated_grant_does_not(sites: Sites) -> None:
@@ -306,28 +257,6 @@ async def test_a_recreated_user_inherits_nothing(sites: Sites) -> None:
         assert find_user(site.index, user.name).canonical_id == user.canonical_id  # type: ignore[union-attr]
         assert (_iam(site, team).policies, _iam(site, team).managed_policies) == ({}, ())
     _assert_same(eu, us)
-
-
-@pytest.mark.parametrize("is_changed_there", [False, True])
-async def test_a_region_that_is_not_upgraded_drops_a_user_whose_name_is_in_use_again(
-    sites: Sites, *, is_changed_there: bool
-) -> None:
-    """Such a region removes a user only for a message without a record."""
-    eu, us = await sites.add("eu"), await sites.add("us", WHOLE_RECORDS)
-    team = await _create_team(eu)
-    await settle(eu, us)
-    await user_administration.delete_user(eu.gateway, team.user.name)
-    user, key_id = await _create_user(eu)
-    if is_changed_there:
-        await _change_something_else(us, team)
-
-    await settle(eu, us)
-
-    for site in (eu, us):
-        assert find_user_by_id(site.index, team.user.canonical_id) is None
-        assert (_works(site, team.key_id), _works(site, key_id)) == (False, True)
-    if not is_changed_there:
-        assert find_user(us.index, user.name) is not None
 
 
 @pytest.mark.parametrize("is_deletion_first", [True, False])
@@ -367,6 +296,7 @@ async def test_a_user_that_came_back_before_the_upgrade_keeps_working(sites: Sit
     await restored.restore(eu)
     for site in (eu, us):
         await site.finish_upgrade()
+    for site in (eu, us):
         await iam.move_iam_user(site.gateway, team.user, "/other/")
         await settle(eu, us)
 
@@ -447,11 +377,11 @@ async def test_users_are_converted_in_batches_and_work_meanwhile(
     site = await sites.add(version=WHOLE_RECORDS)
     await _create_account(site)
     users = [await _create_user(site, f"user-{number}") for number in range(5)]
+    await iam.set_access_key_active(site.gateway, *users[-1], is_active=False)
     assert site.index.scan(Table.ENTITIES, b"", None, 1) == []
 
     await site.finish_upgrade()
     assert sum(is_converted(site.index, user.canonical_id) for user, _ in users) == 2
-    await iam.set_access_key_active(site.gateway, *users[-1], is_active=False)
     before = identities(site.index)
     gateway: Any = site.gateway
     converting = finish_user_conversion(
@@ -464,11 +394,8 @@ async def test_users_are_converted_in_batches_and_work_meanwhile(
     assert identities(site.index) == before
 
 
-async def test_a_restore_refuses_a_cluster_that_cannot_store_the_backup(
-    sites: Sites, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_restore_refuses_a_cluster_that_cannot_store_the_backup(sites: Sites) -> None:
     """Nothing is restored, so that no entity is lost without notice."""
-    monkeypatch.setattr(restoring, "_VERSION_WAIT_S", 0.0)
     source, target = await sites.add(), await sites.add(version=WHOLE_RECORDS)
     await _create_team(source)
 

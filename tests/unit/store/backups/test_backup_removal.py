@@ -19,7 +19,7 @@ _ROOT = Path(rucket.__file__).parent
 _TARGET_NAMES = ("backup_target", "directory_target", "open_target", "backup_blob_store")
 _REMOVING = frozenset({"remove", "delete", "unlink", "rmtree", "rmdir", "remove_directory"})
 _ALLOWED = {
-    "store/backups/removal.py:remove_from_target": "the function that checks every removal",
+    "store/backups/deletion.py:remove_from_target": "the function that checks every removal",
     "store/backups/directory_target.py:remove": "implements the port",
     "store/backups/read_only_target.py:__init__": "refuses every removal",
     "wire/s3_client/backup_target.py:remove": "implements the port",

@@ -513,15 +513,14 @@ async def test_the_upgrade_indexes_existing_users(
     root = find_requester(site.gateway, ROOT.name)
     for name in "abcde":
         full_name = qualified_user_name(root.account_id, name)
-        user = User(full_name, f"AIDA{name.upper()}", name, iam=IamUser(root.canonical_id, name))
-        await site.commit(PutUser, user)
-        await iam.AttachUserPolicy(UserName=name, PolicyArn=S3_FULL)
+        details = IamUser(root.canonical_id, name, managed_policies=(S3_FULL,))
+        await site.commit(PutUser, User(full_name, f"AIDA{name.upper()}", name, iam=details))
     assert site.index.scan(Table.IAM_LINKS, b"", None, 1) == []
 
     await site.finish_upgrade()
-    await iam.UpdateUser(UserName="e", NewUserName="aa")
     while user_conversion.has_users_to_convert(site.index):
         await site.commit(ConvertUsers)
+    await iam.UpdateUser(UserName="e", NewUserName="aa")
 
     users = (await iam.ListEntitiesForPolicy(PolicyArn=S3_FULL))["PolicyUsers"]
     assert sorted(user["UserName"] for user in users) == ["a", "aa", "b", "c", "d"]

@@ -10,8 +10,6 @@ import msgspec
 import pytest
 
 from rucket.jobs.regions.refetch import scans
-from rucket.model.errors import InvalidRequest, RegionRejectedError
-from rucket.model.messages.comparison_messages import CompareRequest, StatusQuery
 from rucket.model.messages.refetch_messages import DataRead
 from rucket.model.messages.region_messages import (
     MalformedMessageError,
@@ -27,20 +25,15 @@ from rucket.model.records import (
     ReplicationStatus,
     Retention,
 )
-from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
-from rucket.service.geo.comparison.reports import VerifyRequest, request_comparison, view_comparison
+from rucket.service.geo.comparison.reports import view_comparison
 from rucket.service.geo.refetch import fetching, notes
 from rucket.service.geo.refetch.digests import VersionDigests
 from rucket.service.geo.refetch.serving import serve_data
 from rucket.service.geo.refetch.stored_versions import StoredVersion, identity_of
-from rucket.service.suspect_blobs import STREAM
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.job_controls import pause_job
-from rucket.state.notes import RAW, Note
-from rucket.state.rules.stream_rules import delete_stream
 from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 
@@ -151,14 +144,14 @@ async def test_many_suspects_start_a_check_that_finds_the_unreported_losses(monk
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("fault", ["lost", "wrong", "down", "old"])
+@pytest.mark.parametrize("fault", ["lost", "wrong", "down"])
 async def test_the_next_region_is_tried_when_the_first_cannot_supply_the_data(fault):
     async with regions_with_bucket(THREE) as (deployment, ap, eu, _):
         await _share(ap)
         ap.lose("key")
         if fault in ("lost", "wrong"):
             (eu.lose if fault == "lost" else eu.falsify)("key")
-        eu.is_down, eu.is_old_release = fault == "down", fault == "old"
+        eu.is_down = fault == "down"
 
         await ap.report("key")
         await deployment.run()
@@ -289,34 +282,6 @@ async def test_a_paused_job_makes_the_result_unknown():
 
         assert peer.result == "unknown"
         assert "region-refetch is paused in region us" in peer.reason
-
-
-async def test_a_region_below_version_7_stores_nothing_and_prevents_a_claim_about_data():
-    async with regions_with_bucket() as (_, eu, us):
-        us.index.put(Table.META, CLUSTER_VERSION, (6).to_bytes(2))
-        delete_stream(STREAM, us.index)
-        await _share(eu)
-        await us.report("key")
-
-        (peer,) = (await eu.verify_data()).regions
-
-        assert peer.result == "unknown"
-        assert "region us cannot check its stored data" in peer.reason
-        assert not Note(STREAM, b"", RAW, None).names(us.index, 1)
-        with pytest.raises(InvalidRequest, match="Finalize"):
-            await request_comparison(us.context, VerifyRequest(data=True))
-
-
-async def test_an_older_release_cannot_finish_a_comparison_with_a_region_that_lacks_data():
-    async with regions_with_bucket() as (_, eu, _):
-        await _share(eu)
-        request = CompareRequest("us", StatusQuery(0))
-        assert await eu.compare(request)
-
-        await eu.report("key")
-
-        with pytest.raises(RegionRejectedError, match="region eu has lost the data"):
-            await eu.compare(request)
 
 
 async def test_malformed_and_foreign_requests_get_no_data():

@@ -148,9 +148,9 @@ class Link:
 
     def handshake(self, _name):
         version = cluster_version(self.receiver.site.index)
-        claimed = announced_position(self.receiver.site.index, self.sender.name)
+        announced = announced_position(self.receiver.site.index, self.sender.name)
         return RegionHandshake(
-            PROTOCOL_VERSION, self.name, self.name, 0, cluster_version=version, claimed=claimed
+            PROTOCOL_VERSION, self.name, self.name, 0, cluster_version=version, announced=announced
         )
 
     async def send_changes(self, batch):

@@ -11,7 +11,6 @@ from rucket.model.identifiers.imported_ids import IMPORTED, imported_id
 from rucket.model.messages.comparison_messages import Horizon
 from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.model.records import AccessKey, User, VersionHistory
-from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, extend_horizon
 from rucket.service.geo.comparison.reports import (
     ResolveRequest,
@@ -23,7 +22,6 @@ from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
-from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.rows import find_access_key
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.versions.expirations import EXPIRED
@@ -124,17 +122,6 @@ async def test_deleted_data_returns_only_on_request(versioning, with_bucket, act
         for region in (eu, us):
             assert bool(region.newest("key")) == (action == "keep")
             assert bool(region.bucket) == (action == "keep" or not with_bucket)
-
-
-async def test_the_horizon_applies_before_the_upgrade_is_finalized():
-    async with empty_regions() as (deployment, eu, us):
-        eu.index.put(Table.META, CLUSTER_VERSION, (6).to_bytes(2))
-        await us.start_empty(await delete_long_ago(deployment, with_bucket=True))
-        await deployment.run(2)
-        await exchange(eu, us)
-
-        assert eu.bucket is None
-        assert not any(b"members" in key for key, _ in eu.index.scan(Table.STREAMS, b"", None, 99))
 
 
 async def test_a_new_write_restores_the_bucket_without_its_old_versions():

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.model.messages.key_messages import ObjectRef
+from rucket.model.messages.key_messages import KeyReply, ObjectRef
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
 from rucket.service.geo.progress.status import _view_guarantees
@@ -130,8 +130,8 @@ async def test_a_busy_gateway_refuses_changes_to_objects_and_still_sends_setting
     await eu.do("PUT /site?policy", public(""))
     assert await eu.readable()
 
-    async def read_keys(_request):
-        return None
+    async def read_keys(request):
+        return KeyReply((), Batch("us", (), ()), len(request.objects), "")
 
     eu.region.links["us"].read_keys = read_keys
     fetches, bucket = eu.context.commits.fetches, eu.context.index.read(_site_bucket)

@@ -5,27 +5,26 @@ from __future__ import annotations
 import math
 from bisect import bisect
 from itertools import accumulate
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Sequence
 
-_T = TypeVar("_T")
 
 GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 """The fractional parts of its multiples cover [0, 1) evenly, even in short runs."""
 
 
-class Weighted(Generic[_T]):
+class Weighted[T]:
     """Divides the interval [0, 1) among values in proportion to their weights."""
 
-    def __init__(self, weights: Sequence[tuple[_T, float]]) -> None:
+    def __init__(self, weights: Sequence[tuple[T, float]]) -> None:
         self._values = [value for value, _ in weights]
         *sums, total = accumulate(weight for _, weight in weights)
         self._bounds = [partial / total for partial in sums]
 
-    def at(self, position: float) -> _T:
+    def at(self, position: float) -> T:
         """Return the value at the fractional part of `position`."""
         return self._values[bisect(self._bounds, position % 1)]
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from loadtests.workload import Workload  # noqa: TC001 - msgspec reads the annotations
-from rucket_platform.clients.connection import AddressingStyle  # noqa: TC001
+from loadtests.workload import Workload
+from rucket_platform.clients.connection import AddressingStyle
 
 PROTOCOL_VERSION = 3
 READ_BACK_S_DEFAULT = 60.0

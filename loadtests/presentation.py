@@ -107,7 +107,7 @@ def table_text(table: Table) -> str:
     ]
     first_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
     return "\n".join(
-        "  ".join((first.ljust(first_width), *map(str.rjust, rest, widths)))
+        "  ".join((first.ljust(first_width), *map(str.rjust, rest, widths, strict=False)))
         for first, *rest in rows
     )
 

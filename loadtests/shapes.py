@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-Throughput: TypeAlias = "Callable[[int, int], float]"
+type Throughput = "Callable[[int, int], float]"
 """A function that returns the successful requests per second for an interval of the run.
 
 The start and end of the interval are given in whole seconds.

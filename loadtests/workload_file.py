@@ -7,7 +7,7 @@ import tomllib
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from loadtests.errors import LoadTestError
 from loadtests.workload import GIB, LOCKED, MIB, PROFILES, REQUEST_NAMES, Workload
@@ -16,7 +16,6 @@ from rucket_platform.settings_file.text_file import read_text, read_toml
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-_T = TypeVar("_T")
 
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(?:([kmg])(i?)b|b)?", re.ASCII)
 _OBJECTS_MAX = 100_000_000
@@ -110,7 +109,7 @@ def _line_of(text: str, path: tuple[str, ...]) -> int:
     return 1
 
 
-def _weights(value: object, parse: Callable[[str], _T]) -> tuple[tuple[_T, float], ...]:
+def _weights[T](value: object, parse: Callable[[str], T]) -> tuple[tuple[T, float], ...]:
     """Parse a table of weights, or a string such as `get=9,put=1`."""
     entries: list[tuple[str, Any]]
     if isinstance(value, dict):
@@ -120,7 +119,7 @@ def _weights(value: object, parse: Callable[[str], _T]) -> tuple[tuple[_T, float
         entries = [(name.strip(), weight if equals else 1) for name, equals, weight in items]
     else:
         raise _FieldError("expected a table of weights.")
-    weights: dict[_T, float] = {}
+    weights: dict[T, float] = {}
     for name, weight in entries:
         if name in _PARSERS:
             raise _FieldError("move this field above the first table.", name)

@@ -71,7 +71,6 @@ def anyio_backend():
 
 def pytest_configure(config):
     config.pluginmanager.import_plugin("tests.support.allowed_skips")
-    config.pluginmanager.import_plugin("tests.support.failure_reports")
     config.pluginmanager.import_plugin("tests.support.quick_suite")
 
 

@@ -248,17 +248,15 @@ def test_hosted_jobs_use_the_pinned_helm_and_pulumi(tmp_path) -> None:
     assert helm["with"]["version"] == f"v{HELM_VERSION}"
 
 
-def test_every_change_is_tested_on_the_oldest_and_the_newest_python() -> None:
-    """`.ci/versions python` installs the version of the last classifier."""
+def test_every_change_is_tested_on_the_required_python() -> None:
     project = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
-    oldest, *_, newest = re.findall(r"Python :: (3\.\d+)", "\n".join(project["classifiers"]))
+    (version,) = re.findall(r"Python :: (3\.\d+)", "\n".join(project["classifiers"]))
     (setup,) = _steps_using("actions/setup-python", _preparation())
 
-    assert project["requires-python"] == f">={oldest}"
-    assert setup["with"]["python-version"] == oldest
-    assert ".ci/versions python" in _commands(_jobs("tests.yml"))
+    assert project["requires-python"] == f">={version}"
+    assert setup["with"]["python-version"] == version
     for page in ("README.md", "docs/getting-started/install.md"):
-        assert f"Python {oldest} to {newest}" in (_ROOT / page).read_text()
+        assert f"Python {version}" in (_ROOT / page).read_text()
 
 
 def test_the_installed_go_builds_every_module() -> None:

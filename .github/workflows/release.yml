@@ -15,7 +15,7 @@ defaults:
     shell: bash # with pipefail
 
 env:
-  BASE: python:3.11-slim
+  BASE: python:3.15-slim
 
 jobs:
   tests:
@@ -35,8 +35,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the image's Python version, because the bytecode is compiled here
-      - run: make release-image BASE="$BASE" PYTHON=python3.11
+          python-version: "3.15" # the image's Python version, because the bytecode is compiled here
+      - run: make release-image BASE="$BASE" PYTHON=python3.15
       - uses: actions/upload-artifact@v6
         with:
           name: image-arm64

@@ -30,9 +30,6 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - name: the newest Python
-            command: .ci/versions python
-            minutes: 45
           - name: conformance
             command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--every 8 --expectations conformance/expectations/d1.toml --report dist/conformance-sample"
             minutes: 20

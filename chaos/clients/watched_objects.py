@@ -194,7 +194,7 @@ class WatchedObjects:
                 down |= _down_nodes(admin)
                 (blob,) = admin.locate(self._bucket, key)
                 down |= _down_nodes(admin)
-        except (AdminApiError, ServerUnreachable):
+        except AdminApiError, ServerUnreachable:
             return  # The node is restarting. A verdict fails if too few samples succeed.
         spare_count = tracked.spare_count(blob, down)
         lowest, _ = self.observations.drops.get(key, (tracked.target_spare_count, ""))

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 import boto3
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
     from rucket_platform.histories.history import Operation
 
-_T = TypeVar("_T")
 
 PREFIX = "k/"
 READS = frozenset({"GetObject", "ListObjectsV2"})
@@ -632,9 +631,9 @@ class _Client:
             operation.ended_s = self._clients.now_s()
             operation.outcome = outcome
 
-    def _attempt(self, name: str, started_s: float, send: Callable[[], _T]) -> _T | None:
+    def _attempt[T](self, name: str, started_s: float, send: Callable[[], T]) -> T | None:
         error = ""
-        result: _T | None = None
+        result: T | None = None
         self._retry_count = 0
         self._choose_node()
         try:

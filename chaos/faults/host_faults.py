@@ -79,7 +79,7 @@ def leader_of(stage: Stage) -> str:
     for endpoint in stage.target.endpoints:
         try:
             members = AdminClient(stage.target.connection(endpoint=endpoint)).members()
-        except (AdminApiError, ServerUnreachable):
+        except AdminApiError, ServerUnreachable:
             continue
         for member in members:
             if member.role == "leader":

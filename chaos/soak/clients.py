@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
     from mypy_boto3_s3.type_defs import CompletedPartTypeDef
 
-_T = TypeVar("_T")
 
 KIB, MIB = 1024, 1024 * 1024
 BUCKETS = PLAIN, VERSIONED = "soak-plain", "soak-versioned"
@@ -271,7 +270,7 @@ class Client:
             )
         return body is not None
 
-    def _send(self, action: str, request: Callable[[S3Client], _T]) -> _T:
+    def _send[T](self, action: str, request: Callable[[S3Client], T]) -> T:
         first, last_error = self._random.randrange(len(self._nodes)), ""
         for attempt in range(_ATTEMPTS_MAX):
             try:

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError, WaitTimeout
@@ -30,9 +30,6 @@ class _Member(Protocol):
     @property
     def target(self) -> Target: ...
 
-
-_T = TypeVar("_T")
-_MemberT = TypeVar("_MemberT", bound=_Member)
 
 _ELECTION_TIMEOUT_S = 30.0
 _REQUEST_DEADLINE_S = 1.5
@@ -151,10 +148,10 @@ class Links:
                 proxy.set_enabled(is_enabled=True)
 
 
-class Group(Generic[_MemberT]):
+class Group[MemberT: _Member]:
     """Exposes the members and links of a cluster or multi-region deployment as fault targets."""
 
-    def __init__(self, members: Sequence[_MemberT], links: Links) -> None:
+    def __init__(self, members: Sequence[MemberT], links: Links) -> None:
         self.members = tuple(members)
         self.links = links
         self._chosen: dict[str, tuple[int, ...]] = {}
@@ -242,7 +239,7 @@ class Group(Generic[_MemberT]):
         name, address = member_name(number), self._addresses[number]
         self._request_one(number, lambda admin: admin.add_node(name, address))
 
-    def _request_one(self, number: int, request: Callable[[AdminClient], _T]) -> _T:
+    def _request_one[T](self, number: int, request: Callable[[AdminClient], T]) -> T:
         """Send a request to each peer of a node in turn, and return the first success."""
         problem = "no request was sent"
         for other in self.peers(number):
@@ -255,13 +252,13 @@ class Group(Generic[_MemberT]):
             f"on all of the other nodes: {problem}"
         )
 
-    def _request_all(self, request: Callable[[AdminClient], _T]) -> list[_T]:
+    def _request_all[T](self, request: Callable[[AdminClient], T]) -> list[T]:
         """Query all members concurrently, and return the responses that arrive in time."""
 
-        def send(member: _MemberT) -> list[_T]:
+        def send(member: MemberT) -> list[T]:
             try:
                 return [request(AdminClient(member.target.connection()))]
-            except (AdminApiError, ServerUnreachable):
+            except AdminApiError, ServerUnreachable:
                 return []
 
         threads = ThreadPoolExecutor(len(self.members))

@@ -262,7 +262,7 @@ class OldObjects:
         def complete(client: Any) -> None:
             try:
                 self._complete(size_bytes, upload, parts, client)
-            except (ClientError, UncertainOutcome):
+            except ClientError, UncertainOutcome:
                 # An earlier attempt may have completed the upload.
                 with suppress(*_ERRORS):
                     client.head_object(**self._where(upload["Key"]))

@@ -8,7 +8,7 @@ The running instances decide which hosts need this, so an interrupted `up` can b
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 import pulumi_aws as aws
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology import Topology
 
-_Result = TypeVar("_Result")
 _RUNNING_STATES = ("pending", "running")
 
 
@@ -83,7 +82,7 @@ class RollingResize:
         )
 
 
-async def _run(wait: Callable[[], _Result]) -> _Result:
+async def _run[Result](wait: Callable[[], Result]) -> Result:
     try:
         return await asyncio.to_thread(wait)
     except SubstrateError as error:

@@ -104,6 +104,6 @@ def _filesystem(directory: Path) -> str:
 def _output(*command: str) -> str:
     try:
         result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return UNKNOWN
     return result.stdout.strip()

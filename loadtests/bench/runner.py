@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 import psutil
 
@@ -18,8 +18,6 @@ from loadtests.bench.program import log
 from loadtests.bench.reporting.figures import Sample
 from loadtests.bench.units import number_between
 from loadtests.bench.workloads.basic_workloads import Workload, pass_request_count
-
-T = TypeVar("T")
 
 ROUNDS_MIN_PUBLISHED = 5
 ROUNDS_MAX = 50
@@ -125,7 +123,7 @@ def run_rounds(
     return samples
 
 
-def rotated(stores: Sequence[T], round_index: int) -> list[T]:
+def rotated[T](stores: Sequence[T], round_index: int) -> list[T]:
     """Return the stores in the order for a round, so that no store always runs first."""
     first = round_index % len(stores)
     return [*stores[first:], *stores[:first]]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, NoReturn, TypeAlias
+from typing import TYPE_CHECKING, NoReturn
 
 from loadtests.contents import CONTENT_TYPE, LABEL_NAME, ObjectContent, plain_etag
 from loadtests.generator.client import check_for_embedded_error
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from loadtests.generator.client import Listed, S3Client
     from loadtests.generator.transport import Response
 
-Allowed: TypeAlias = "Callable[[], Sequence[ObjectContent | None]]"
+type Allowed = "Callable[[], Sequence[ObjectContent | None]]"
 """Returns the valid results of a read so far, with the acknowledged content first.
 
 None stands for a deleted object.

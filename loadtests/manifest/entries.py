@@ -140,7 +140,7 @@ def read_manifest(path: Path) -> tuple[Header, list[Entry]]:
         raise LoadTestError(f"{path}, line {number}: {error}. {advice}") from error
     try:
         is_complete = msgspec.json.decode(lines[-1][1], type=_Trailer).entry_count == len(entries)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         is_complete = False
     if not is_complete:
         raise LoadTestError(f"{path} is incomplete, because lines are missing or added. {advice}")

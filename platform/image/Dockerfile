@@ -1,6 +1,6 @@
 # This file only copies prepared files. Without RUN, the build needs no network or emulator.
 # `make image` prepares the context (dist/image) and builds it.
-ARG BASE=python:3.11-slim
+ARG BASE=python:3.15-slim
 FROM ${BASE}
 
 # Dependencies come first, so that a new Rucket version replaces only a small layer.

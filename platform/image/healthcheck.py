@@ -31,7 +31,7 @@ def main() -> int:
     """Probe the server once and return the exit code."""
     try:
         server = tomllib.loads(_SETTINGS.read_text("utf-8-sig")).get("server", {})
-    except (OSError, ValueError):
+    except OSError, ValueError:
         server = {}
     bind, uses_tls = _setting(server, "bind"), _setting(server, "tls_cert") is not None
     endpoint_file = Path(os.environ.get("RUCKET_ENDPOINT_FILE", ""))

@@ -49,7 +49,7 @@ reboot: .venv/installed ## Reboot the hosts, for example for a new kernel. Each 
 	@$(RUCKETCTL) reboot --stack $(STACK)
 
 .PHONY: image
-image: .venv/installed ## Build the container image (BASE=python:3.11-slim TAG=rucket:latest ARCH=arm64)
+image: .venv/installed ## Build the container image (BASE=python:3.15-slim TAG=rucket:latest ARCH=arm64)
 	@$(RUCKETCTL) image $(if $(BASE),--base $(BASE)) $(if $(TAG),--tag $(TAG)) $(if $(ARCH),--arch $(ARCH))
 
 .PHONY: tools

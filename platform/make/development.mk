@@ -9,11 +9,10 @@ setup: .venv/installed ## Create .venv with the dependencies of Rucket, its test
 	install_rucket() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .; touch $@; }
 	# The dependencies are unchanged, but `rucket --version` reads the installed metadata.
 	if [ "$?" = pyproject.toml ]; then test -L .venv || install_rucket; exit; fi
-	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Rucket needs Python 3.11 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.12 …" >&2; exit 1; }
+	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || { echo "Rucket needs Python 3.15 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.15 …" >&2; exit 1; }
 	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which other checkouts may be using, so it was not rebuilt. Run make in the checkout that owns it." >&2; exit 1; }
-	python=$(if $(filter file,$(origin PYTHON)),$$($(PYTHON) platform/rucket_platform/choose_python.py),$(PYTHON))
-	echo "Setting up .venv with $$($$python --version) from $$python (one to two minutes) …"
-	$$python -m venv --clear .venv
+	echo "Setting up .venv with $$($(PYTHON) --version) (one to two minutes) …"
+	$(PYTHON) -m venv --clear .venv
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-compile --require-hashes -r platform/locks/dev.txt
 	# pip would compile on one core. Some packages ship files that are not valid for this Python.
 	.venv/bin/python -W ignore -m compileall -qq -j 0 .venv/lib || true

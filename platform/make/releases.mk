@@ -2,11 +2,11 @@
 
 .PHONY: lock
 lock: ## Regenerate the lock files in platform/locks (needs uv on PATH)
-	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --extra amqp --extra kafka --extra postgres --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
-	@uv pip compile pyproject.toml --extra amqp --extra kafka --extra postgres -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
+	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --extra amqp --extra kafka --extra postgres --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
+	@uv pip compile pyproject.toml --extra amqp --extra kafka --extra postgres -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
 	@sed -i "s/ ; sys_platform == 'linux'//" platform/locks/server.txt # This lock is always for Linux, even if pip runs on macOS.
-	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
-	@uv pip compile pyproject.toml --resolution lowest-direct --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/lowest.txt
+	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
+	@uv pip compile pyproject.toml --resolution lowest-direct --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/lowest.txt
 
 .PHONY: audit
 audit: .tools/audit/installed ## Check all locked packages for known vulnerabilities (queries PyPI)
@@ -36,7 +36,7 @@ release-tools: .venv/installed ## Check that this machine can rehearse a release
 
 # The base is always named, so that a failed pull cannot change what is published.
 .PHONY: release-image
-release-image: .venv/installed ## Save this architecture's image in dist/images, and run `verify` against it (BASE=python:3.11-slim; the default needs no registry)
+release-image: .venv/installed ## Save this architecture's image in dist/images, and run `verify` against it (BASE=python:3.15-slim; the default needs no registry)
 	@rm -rf dist/images
 	mkdir -p dist/images
 	export RUCKET_IMAGE_BASE=$(or $(BASE),rucket-test-base:bookworm)

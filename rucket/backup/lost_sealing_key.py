@@ -42,7 +42,7 @@ def can_open(row: TableRow, sealing_key: bytes) -> bool:
         else:
             record = SERVICE_KEY.codec.decode(ENTITY.decode(value).value or b"")
             unwrap_key(record.secret, sealing_key)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return False
     return True
 

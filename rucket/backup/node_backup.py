@@ -287,7 +287,7 @@ def _durable_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
     """
     try:
         manifest = read_manifest(disk, directory)
-    except (FileNotFoundError, CorruptionError, UnknownFormatError):
+    except FileNotFoundError, CorruptionError, UnknownFormatError:
         return
     missing = set(manifest.missing_blobs)
     path = posixpath.join(directory, CHECKPOINTS, posixpath.basename(manifest.checkpoint))
@@ -331,7 +331,7 @@ class _BlobCopier:
             return None  # Earlier releases copied a fragment in place of the blob.
         try:
             reader = self.target.open(blob_id)
-        except (FileNotFoundError, CorruptionError):
+        except FileNotFoundError, CorruptionError:
             return None
         try:
             size_bytes = reader.size_bytes

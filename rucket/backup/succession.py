@@ -46,7 +46,7 @@ def find_predecessor(target: BackupTarget, names: Sequence[str]) -> Predecessor 
             )
             if bucket_hlcs:
                 return Predecessor(backup, bucket_hlcs)
-        except (CorruptionError, FileNotFoundError):
+        except CorruptionError, FileNotFoundError:
             damaged = Predecessor(None, frozenset())
     return damaged
 

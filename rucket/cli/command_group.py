@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, get_type_hints, override
 
 import typer
 from typer.core import TyperGroup
-from typing_extensions import override
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-Command = TypeVar("Command", bound="Callable[..., Any]")
 
 
 class OptionGroup:
@@ -28,7 +25,9 @@ class CommandApp(typer.Typer):
     """An application whose commands can have `OptionGroup` parameters."""
 
     @override
-    def command(self, name: str | None = None, **settings: Any) -> Callable[[Command], Command]:
+    def command[Command: Callable[..., Any]](
+        self, name: str | None = None, **settings: Any
+    ) -> Callable[[Command], Command]:
         register = super().command(name, **settings)
 
         def declare(function: Command) -> Command:

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import typer
 
-SettingsFileOption: TypeAlias = Annotated[
+SettingsFileOption = Annotated[
     Path | None, typer.Option("-c", "--config", metavar="FILE", help="Configuration file.")
 ]
-DataDirOption: TypeAlias = Annotated[
+DataDirOption = Annotated[
     Path | None,
     typer.Option("-d", "--data-dir", metavar="DIR", help="Data directory (storage.data_dir)."),
 ]
-ConfirmedOption: TypeAlias = Annotated[
+ConfirmedOption = Annotated[
     bool, typer.Option("--yes", help="Apply the change. Without this option, only show the plan.")
 ]

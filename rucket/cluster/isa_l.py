@@ -106,7 +106,10 @@ class CauchyCode:
         is_singular = library.gf_invert_matrix(known, inverse, count)
         assert not is_singular, "any distinct rows of a Cauchy code are independent"
         coefficients = bytes(
-            reduce(xor, map(library.gf_mul, self._rows[target], inverse.raw[column::count]))
+            reduce(
+                xor,
+                map(library.gf_mul, self._rows[target], inverse.raw[column::count], strict=False),
+            )
             for target in targets
             for column in range(count)
         )

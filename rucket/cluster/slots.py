@@ -12,9 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.identifiers.slot_ids import slot_count_of, slot_ids, slot_of
 from rucket.ports.blob_streams import FragmentSource

@@ -102,7 +102,7 @@ def read_declarations(settings: Settings) -> Declarations:
     used_keys = {user.access_key_id for user in settings.auth.configured_users()}
     return Declarations(
         tuple(_bucket(*pair, settings) for pair in zip(buckets, declare.buckets, strict=True)),
-        tuple(map(_policy, policies, declare.policies)),
+        tuple(map(_policy, policies, declare.policies, strict=False)),
         tuple(
             DeclaredGroup(each.name, _resolve_policy_names(each.policies, settings))
             for each in declare.groups

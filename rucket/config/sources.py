@@ -319,7 +319,7 @@ def line_of(text: str, path: Sequence[str]) -> int | None:
     for count in range(1, len(lines) + 1):
         try:
             values = tomllib.loads("\n".join(lines[:count]))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue  # in the middle of a value
         if has_value_at(values, path):
             return start + 1

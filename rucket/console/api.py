@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, unquote, urlencode
 from xml.etree import ElementTree as ET
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Scope
     from rucket.wire.sigv4.signer import SigningCredentials
 
-_T = TypeVar("_T")
 
 _VERSIONS: Final = {"iam": "2010-05-08", "sts": "2011-06-15"}
 _SESSION_ENDED: Final = frozenset({"ExpiredToken", "InvalidToken", "InvalidClientTokenId"})
@@ -109,7 +108,7 @@ def parse_xml(document: bytes | str) -> ET.Element:
     return root
 
 
-async def optional(call: Awaitable[_T], *codes: str) -> _T | None:
+async def optional[T](call: Awaitable[T], *codes: str) -> T | None:
     """Awaits an API call, and returns None if it fails with one of the error codes."""
     try:
         return await call

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
     from rucket.console.options import ConsoleOptions
 
-_T = TypeVar("_T")
 
 _NONCE_SIZE_BYTES: Final = 12
 _PART_LENGTH_MAX: Final = 3800
@@ -48,7 +47,7 @@ class Cookies:
         # Browsers send a host's cookies to all its ports, so each deployment needs its own names.
         self._deployment = hashlib.sha256(options.cookie_key).hexdigest()[:6]
 
-    def read(self, request: Request, purpose: str, kind: type[_T]) -> _T | None:
+    def read[T](self, request: Request, purpose: str, kind: type[T]) -> T | None:
         """Returns the value of a cookie, or None if it is missing, altered or expired."""
         text = "".join(request.cookies.get(name, "") for name in self._names(request, purpose))
         if not text:
@@ -59,7 +58,7 @@ class Cookies:
             packed = self._cipher.decrypt(nonce, sealed, purpose.encode())
             expires_ms, value = msgpack_decoder(tuple[int, msgspec.Raw]).decode(packed)
             found = msgpack_decoder(kind).decode(value)
-        except (ValueError, InvalidTag, msgspec.DecodeError):
+        except ValueError, InvalidTag, msgspec.DecodeError:
             return None
         return found if self._options.clock.wall_ms() < expires_ms else None
 

@@ -100,7 +100,7 @@ class Stream:
             return {"type": "http.request", "body": self._body, "more_body": False}
         try:
             chunk = await anext(self._body, None)
-        except (ClientDisconnect, OSError):
+        except ClientDisconnect, OSError:
             return {"type": "http.disconnect"}
         self._is_body_sent = chunk is None
         return {"type": "http.request", "body": chunk or b"", "more_body": chunk is not None}

@@ -8,7 +8,7 @@ import gzip
 import json
 from functools import cached_property
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 import msgspec
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from rucket.console.session import User
     from rucket.console.site import Site
 
-_T = TypeVar("_T")
 
 BODY_SIZE_BYTES_MAX: Final = 1024 * 1024
 SESSION_COOKIE: Final = "session"
@@ -154,7 +153,7 @@ class Page:
             return options.s3_public_url
         try:
             host = urlsplit(options.public_url or f"//{self.request.headers['host']}").hostname
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             host = None
         host = f"[{host}]" if host and ":" in host else host or "127.0.0.1"
         is_default = options.s3_port == {"http": 80, "https": 443}[options.s3_scheme]
@@ -201,7 +200,7 @@ class Page:
             raise FormError(f"A form may have at most {_FIELDS_MAX} fields.") from error
         return ImmutableMultiDict(fields)
 
-    async def json(self, kind: type[_T]) -> _T:
+    async def json[T](self, kind: type[T]) -> T:
         """Returns the JSON body as a value of the given type.
 
         Raises:

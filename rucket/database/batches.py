@@ -13,7 +13,7 @@ entries, but only the payloads of such commands, so that inline bodies are not s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -31,7 +31,6 @@ from rucket.state.rules.abandoned_blobs import COMMANDS_WITH_NEW_BLOBS
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-T = TypeVar("T")
 
 Changes = dict[bytes, StoredRow | None]
 """Changed rows by stored key. None stands for a deletion."""
@@ -112,7 +111,7 @@ def _encode(first: int, content: object) -> bytes:
     return data + crc32c(data).to_bytes(4)
 
 
-def _decode(first: int, stored: bytes, decoder: msgspec.msgpack.Decoder[tuple[int, T]]) -> T:
+def _decode[T](first: int, stored: bytes, decoder: msgspec.msgpack.Decoder[tuple[int, T]]) -> T:
     subject, data = f"log record {first} in the metadata database", stored[:-4]
     if not data or crc32c(data) != int.from_bytes(stored[-4:]):
         raise CorruptionError(subject, "checksum mismatch")

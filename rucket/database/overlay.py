@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.database.completeness import fetch_if_complete
 from rucket.database.scanned_ranges import ScannedRanges, merge_ranges

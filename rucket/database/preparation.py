@@ -8,9 +8,7 @@ batch runs again with the rows that were found.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.database.batches import encode_batch
 from rucket.database.local_copy import local_mark

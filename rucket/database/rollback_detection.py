@@ -11,9 +11,7 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.ports.database import DatabaseReader, DatabaseUnavailableError, RowSource, Status
@@ -24,7 +22,6 @@ if TYPE_CHECKING:
     from rucket.ports.database import Batch, Database, Head, KeyRange, Mark, StoredRow
     from rucket.ports.index import FullRow, KeyGrouping, Row
 
-T = TypeVar("T")
 
 _POSITION_MAX: Final = 2**63 - 1
 
@@ -104,7 +101,7 @@ class _CheckedRows(RowSource):
     def __init__(self, source: RowSource, read_mark: Callable[[], Mark | None]) -> None:
         self._source, self._read_mark = source, read_mark
 
-    def _checked(self, read: Callable[[], tuple[Head, T]]) -> tuple[Head, T]:
+    def _checked[T](self, read: Callable[[], tuple[Head, T]]) -> tuple[Head, T]:
         mark = self._read_mark()
         head, found = read()
         if head.status is Status.ACTIVE and mark and contains(self._source, head, mark):

@@ -123,7 +123,7 @@ class DatabaseStore:
         """Checks the database and updates the local copy. An existing copy may stay outdated."""
         try:
             await self._follower.refresh({})
-        except (DatabaseUnavailableError, StorageFullError):
+        except DatabaseUnavailableError, StorageFullError:
             if self._copy.is_empty:
                 raise
 

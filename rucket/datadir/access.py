@@ -180,5 +180,5 @@ def _is_alive(pid_text: str) -> bool:
     try:
         with open(f"/proc/{int(pid_text)}/stat", "rb") as file:  # noqa: PTH123 -- not a real file
             return file.read().rpartition(b")")[2].split()[0] != b"Z"
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return False

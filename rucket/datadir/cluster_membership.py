@@ -34,7 +34,7 @@ def is_cluster_node(directory: DataDirectory, disk: Disk) -> bool:
     try:
         batches = read_entries(disk, directory.raft_log, 0)
         raft_log.load(record for batch in batches for record in batch)
-    except (CorruptionError, UnknownFormatError, FileNotFoundError):
+    except CorruptionError, UnknownFormatError, FileNotFoundError:
         return True  # The Raft log is damaged, or has been in use long enough to be compacted.
     return raft_log.is_behind_wal or bool(raft_log.members_at(raft_log.last_index))
 
@@ -47,7 +47,7 @@ def stored_node_name(directory: DataDirectory, disk: Disk) -> str:
         first = 1 if extent is None else extent.first_sequence_number
         batches = read_entries(disk, directory.raft_log, first - 1)
         raft_log.load(record for batch in batches for record in batch)
-    except (CorruptionError, UnknownFormatError, FileNotFoundError):
+    except CorruptionError, UnknownFormatError, FileNotFoundError:
         return ""
     voters = (each.partition("/") for each in raft_log.members_at(raft_log.last_index))
     return next(

@@ -74,7 +74,7 @@ def running_server(data_dir: Path) -> LocalServer | None:
         return LocalServer(**record["server"]) if record["network"] == _network_id() else None
     except PermissionError:
         raise
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -75,7 +75,7 @@ class MemberRegistry:
         """Returns the name of this node's last start, or an empty string if it is not known."""
         try:
             return OWN_NAME.read(self._disk, self._name_path)
-        except (FileNotFoundError, CorruptionError):
+        except FileNotFoundError, CorruptionError:
             return ""
 
     def write_own_name(self, name: str) -> None:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import posixpath
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.datadir.run_files import RunFile, repair_work_file
 from rucket.disk.os_disk import OsDisk
@@ -28,7 +27,6 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.ports.clock import Clock
 
-T = TypeVar("T")
 
 STATUS_INTERVAL_S: Final = 10.0
 
@@ -134,7 +132,7 @@ class ClusterMonitoring(Monitoring):
         """See `rucket.jobs.pacing.governor.ClientLatencies.latencies`."""
         return self._query(node, "latencies", list[int])
 
-    def _query(self, node: str, query: str, kind: type[T]) -> T:
+    def _query[T](self, node: str, query: str, kind: type[T]) -> T:
         response: bytes | None
         if node == self._node:
             response = self._files.respond(query)

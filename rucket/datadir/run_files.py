@@ -9,10 +9,9 @@ from __future__ import annotations
 import posixpath
 import time
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.algorithms.health import Health
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.ports.disk import Disk
 
-T = TypeVar("T")
 
 JOBS_INTERVAL_S: Final = 1.0
 
@@ -38,7 +36,7 @@ _REFRESH_S_MAX: Final = 3.0
 _REFRESH_POLL_S: Final = 0.01
 
 
-class RunFile(Generic[T]):
+class RunFile[T]:
     """A file that holds a single value. All methods block.
 
     Args:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.devices.node_devices import DeviceWatch, has_spread_replicas, open_node_devices
 from rucket.devices.recovery import DeviceRecovery

@@ -48,7 +48,7 @@ class IdentityCheck:
             if content == self._accepted:
                 return
             found = DEVICE_IDENTITY.decode(content, self._file).device_id
-        except (FileNotFoundError, DeviceError, CorruptionError, UnknownFormatError):
+        except FileNotFoundError, DeviceError, CorruptionError, UnknownFormatError:
             return
         # A replacement gets its identity before the registry is updated.
         if self._is_successor(found) and any(

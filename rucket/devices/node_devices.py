@@ -8,9 +8,7 @@ import os
 import posixpath
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NoReturn
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NoReturn, override
 
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.config.tables.storage import PackedSettings
@@ -231,7 +229,7 @@ def _paths_to_use(disk: Disk, directory: DataDirectory, storage: StorageSettings
             return False
         try:
             disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
-        except (FileNotFoundError, DeviceError):
+        except FileNotFoundError, DeviceError:
             return True
         return False  # the device has reappeared
 
@@ -708,7 +706,7 @@ def _has_identity(disk: Disk, path: str) -> bool:
     """Returns whether a path leads to a device, and not to the directory below its mount point."""
     try:
         disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
-    except (DeviceError, FileNotFoundError):
+    except DeviceError, FileNotFoundError:
         return False
     return True
 
@@ -717,7 +715,7 @@ def _capacity_bytes(disk: Disk, path: str) -> int:
     """Returns a device's capacity in bytes. An inaccessible device counts as 1 byte."""
     try:
         return max(1, disk.capacity_bytes(path))
-    except (DeviceError, FileNotFoundError):
+    except DeviceError, FileNotFoundError:
         return 1
 
 
@@ -776,6 +774,6 @@ class DeviceWatch:
             used_bytes = self._disk.capacity_bytes(path) - free_bytes
         except FilePermissionError:
             return DeviceView(number, path, state)
-        except (DeviceError, FileNotFoundError):
+        except DeviceError, FileNotFoundError:
             return DeviceView(number, path, DeviceState.LOST)
         return DeviceView(number, path, state, free_bytes, used_bytes)

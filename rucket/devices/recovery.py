@@ -157,7 +157,7 @@ class DeviceRecovery:
             identity = read_identity(self._disk, posixpath.join(device.path, IDENTITY_NAME))
         except FileNotFoundError:
             reason = "the device's identity file is missing"
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             return not self._flags.has(device.number, DeviceFlag.LOST)
         except DeviceError as error:
             if error.is_inconclusive:
@@ -208,7 +208,7 @@ class DeviceRecovery:
     def _has_confirmation(self, device: KnownDevice) -> bool:
         try:
             self._disk.modified_ms(posixpath.join(device.path, CONFIRMATION_NAME))
-        except (FileNotFoundError, DeviceError):
+        except FileNotFoundError, DeviceError:
             return False
         return True
 

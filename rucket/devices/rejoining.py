@@ -19,7 +19,7 @@ import hashlib
 import logging
 import os
 import posixpath
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket import blob_deletion
 from rucket.datadir.declared_mounts import location_in_file_system
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
-T = TypeVar("T")
 
 _LANDMARKS_MAX: Final = 16
 _BUCKETS_SEARCHED_MAX: Final = 100_000
@@ -147,6 +146,6 @@ class DeviceOwnership:
                 return True
         return None if after is None else False
 
-    async def _on_device(self, number: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def _on_device[T](self, number: int, work: Callable[..., T], *arguments: Any) -> T:
         tasks = self._context.tasks
         return await tasks.await_device(number, tasks.run_on_device(number, work, *arguments))

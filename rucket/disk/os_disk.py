@@ -9,9 +9,7 @@ import errno
 import os
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.disk.direct_writes import PageBuffers
 from rucket.disk.os_file import OsFile, device_errors

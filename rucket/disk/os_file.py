@@ -8,9 +8,7 @@ import fcntl
 import os
 import struct
 from functools import cache
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,

@@ -80,7 +80,7 @@ class DiskTopology:
         for each in (resolved, *resolved.parents):
             try:
                 number = each.stat().st_dev
-            except (FileNotFoundError, NotADirectoryError, PermissionError):
+            except FileNotFoundError, NotADirectoryError, PermissionError:
                 continue
             except OSError:
                 break

@@ -15,9 +15,7 @@ import fcntl
 import os
 import time
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.disk.os_file import OsFile, device_errors
 from rucket.model.layout import TEMPORARY_FILES, EntryKind, Layout

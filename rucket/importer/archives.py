@@ -12,7 +12,7 @@ import io
 import zipfile
 import zlib
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-T = TypeVar("T")
 
 SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The size limit for an archive, and also for its uncompressed contents."""
@@ -196,7 +195,7 @@ def _is_iam_export(files: dict[str, bytes]) -> bool:
 
 
 def _iam_export(path: Path, files: dict[str, bytes]) -> IamExport:
-    def pop_file(name: str, kind: type[T], default: bytes | None = None) -> T:
+    def pop_file[T](name: str, kind: type[T], default: bytes | None = None) -> T:
         # Only files that cannot restrict access are optional and have a default.
         name = f"{_IAM_DIRECTORY}/{name}.json"
         content = files.pop(name, default)
@@ -241,7 +240,7 @@ def _bucket_export(path: Path, files: dict[str, bytes]) -> BucketExport:
     return buckets
 
 
-def _decode(path: Path, name: str, content: bytes, kind: type[T]) -> T:
+def _decode[T](path: Path, name: str, content: bytes, kind: type[T]) -> T:
     try:
         return json_decoder(kind).decode(content)
     except UNDECODABLE as error:

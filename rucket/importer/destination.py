@@ -194,5 +194,5 @@ def _code_and_message(body: bytes) -> tuple[str, str]:
                 return code, message
             case _:
                 return "", ""
-    except (ParseError, ValueError):
+    except ParseError, ValueError:
         return "", ""  # A proxy may respond with anything.

@@ -157,7 +157,7 @@ def _policy_of(account: ServiceAccount) -> dict[str, Any] | None:
             policy = base64.b64decode(claims["sessionPolicy"], validate=True).decode()
         if isinstance(policy, str):
             policy = json.loads(policy)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         policy = ""
     if isinstance(policy, dict) and not is_empty_policy(encode(policy)):
         return policy

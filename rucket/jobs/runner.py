@@ -18,7 +18,7 @@ import logging
 import math
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.handled_errors import release_frames
@@ -84,7 +84,7 @@ class StepResult(NamedTuple):
     slack_s: float = 0.0
 
 
-Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
+type Step = "Callable[[], Awaitable[StepResult]]"
 
 
 def no_work(poll_s: float, due_s: float = math.inf) -> StepResult:

@@ -5,12 +5,11 @@ from __future__ import annotations
 import threading
 from collections import deque
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 LINGER_S: Final = 0.1
 """A thread exits after it has had no work for this long."""
@@ -27,7 +26,7 @@ class ElasticThreads:
         self._count = self._idle_count = 0
         self._is_closed = False
 
-    def submit(self, work: Callable[[], T]) -> Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> Future[T]:
         """Runs a function on a pool thread, or queues it if all threads are busy.
 
         Raises:

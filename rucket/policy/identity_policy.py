@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -70,7 +70,7 @@ class Match(NamedTuple):
         return self.statement.effect
 
 
-_Candidate: TypeAlias = tuple[tuple[str, ...], bool, Match]
+type _Candidate = tuple[tuple[str, ...], bool, Match]
 """A statement that may match a resource.
 
 The tuple holds the prefixes that a matching resource can start with, whether a prefix match alone
@@ -92,7 +92,7 @@ class _ActionStatements(msgspec.Struct, frozen=True):
     allowed: tuple[str, ...]
 
 
-StatementsByAction: TypeAlias = dict[str, _ActionStatements]
+type StatementsByAction = dict[str, _ActionStatements]
 
 
 class ActionPatterns:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.model import layout
 
@@ -16,8 +16,6 @@ BLOBS: Final = "blobs"
 """The folder for blob files. Its subfolders are named with two hexadecimal digits."""
 
 _UNRELATED: Final = layout.Layout()
-
-T = TypeVar("T")
 
 
 class ListedFile(NamedTuple):
@@ -91,7 +89,9 @@ class BackupTarget(Protocol):
         """Streams all files under `BLOBS`. Raises the same errors as `list_names`."""
         ...
 
-    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+    def for_each[T](
+        self, items: Iterable[T], work: Callable[[T], object], concurrency: int
+    ) -> None:
         """Calls `work` for each item. A remote target runs up to `concurrency` calls at once.
 
         After a failure, no further calls start. The error is raised once the running calls finish.

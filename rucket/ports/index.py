@@ -12,16 +12,11 @@ from __future__ import annotations
 import enum
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeAlias, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
     from contextlib import AbstractContextManager
-
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 @enum.unique
@@ -175,7 +170,7 @@ class PreloadingSnapshot(ABC):
         """Fetches the rows that have the given keys in any of the tables."""
 
     @abstractmethod
-    def rehearse(self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
+    def rehearse[T](self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
         """Fetches the rows that `read` needs for all items. See `read_ahead`."""
 
     def log_position(self) -> int | None:
@@ -189,7 +184,7 @@ def preload(snapshot: Snapshot, tables: Sequence[Table], keys: Iterable[bytes]) 
         snapshot.preload(tables, keys)
 
 
-def read_ahead(
+def read_ahead[T](
     snapshot: Snapshot,
     items: Sequence[T],
     read: Callable[[Snapshot, T], object],
@@ -253,7 +248,7 @@ class ColdPageError(Exception):
 class IndexReader(Protocol):
     """Read access to the index from any process of the node."""
 
-    def read(self, find: Callable[[Snapshot], T]) -> T:
+    def read[T](self, find: Callable[[Snapshot], T]) -> T:
         """Runs `find` on a snapshot that is no older than this call, and returns the result.
 
         Use this for a few lookups by key, which may be served from a cache. `find` may be called
@@ -272,7 +267,7 @@ class IndexReader(Protocol):
         with self.snapshot() as snapshot:
             return [snapshot.get(table, key) for key in keys]
 
-    async def look_up(self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
+    async def look_up[*Ts, T](self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
         """Like `read`, for a few lookups or short scans that include large tables.
 
         `find` may be interrupted at any read and called again, possibly in a worker thread, so it
@@ -280,16 +275,20 @@ class IndexReader(Protocol):
         """
         return self.read(lambda snapshot: find(snapshot, *arguments))
 
-    async def resolve(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+    async def resolve[**P, T](
+        self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
         """Like `look_up`, for a function that opens its own snapshots of this reader."""
         return work(*arguments, **keywords)
 
-    async def query(self, find: Callable[[ReadSnapshot, *Ts], T], *arguments: *Ts) -> T:
+    async def query[*Ts, T](self, find: Callable[[ReadSnapshot, *Ts], T], *arguments: *Ts) -> T:
         """Runs `find` exactly once on a new snapshot of all tables, possibly in a worker thread."""
         with self.snapshot() as snapshot:
             return find(snapshot, *arguments)
 
-    async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+    async def offload[**P, T](
+        self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
         """Like `query`, for a function that opens its own snapshots of this reader.
 
         The function may run in a worker thread, so it must not use the event loop or modify objects
@@ -327,7 +326,7 @@ class IndexReader(Protocol):
         ...
 
 
-ReadSet: TypeAlias = tuple[tuple[int, int], ...]
+type ReadSet = tuple[tuple[int, int], ...]
 """Identifies the versions of the rows that a `RecordingReader` has read."""
 
 
@@ -375,7 +374,7 @@ class OffloadingReader(Protocol):
         """Whether an index read may have to wait for the disk. Called on the event loop."""
         ...
 
-    def read(self, find: Callable[[ReadSnapshot], T]) -> T:
+    def read[T](self, find: Callable[[ReadSnapshot], T]) -> T:
         """Runs `find` on a new snapshot and returns the result. Blocks, and is thread-safe."""
         ...
 

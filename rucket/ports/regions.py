@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 import msgspec
 
@@ -89,9 +89,6 @@ class ForwardedStream(Protocol):
         ...
 
 
-T = TypeVar("T")
-
-
 @runtime_checkable
 class NodeChoice(Protocol):
     """A `PeerRegion` that can reach its region through more than one node."""
@@ -101,7 +98,7 @@ class NodeChoice(Protocol):
         """The number of nodes."""
         ...
 
-    def at_other_node(self, offset: int, call: Callable[[], T]) -> T:
+    def at_other_node[T](self, offset: int, call: Callable[[], T]) -> T:
         """Runs `call`, whose requests start `offset` nodes after the node that is in use.
 
         If the node in use stays silent meanwhile, later requests go to the node that responded.
@@ -113,7 +110,7 @@ class NodeChoice(Protocol):
 class Throttled(Protocol):
     """A `PeerRegion` whose calls wait for their share of a bandwidth limit."""
 
-    def without_delay(self, call: Callable[[], T]) -> T:
+    def without_delay[T](self, call: Callable[[], T]) -> T:
         """Runs `call`, whose requests do not wait. Their bytes delay later requests instead."""
         ...
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NamedTuple, Protocol, override
 
 from rucket.ports.blob_streams import FragmentSource
 from rucket.ports.blobs import Blobs, BlobWriter

@@ -8,9 +8,7 @@ current span is `NO_SPAN`, which records nothing.
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, Protocol, Self
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, Protocol, Self, override
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

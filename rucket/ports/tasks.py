@@ -9,16 +9,13 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Promise(Protocol[T]):
+class Promise[T](Protocol):
     """A value that becomes available later. Only the first attempt to set it has any effect."""
 
     def set_result(self, value: T) -> None:
@@ -36,7 +33,7 @@ class Promise(Protocol[T]):
     def __await__(self) -> Generator[Any, Any, T]: ...
 
 
-class Task(Protocol[T_co]):
+class Task[T](Protocol):
     """A coroutine that runs concurrently."""
 
     def cancel(self) -> object:
@@ -50,13 +47,13 @@ class Task(Protocol[T_co]):
         """Whether the task has finished."""
         ...
 
-    def __await__(self) -> Generator[Any, Any, T_co]: ...
+    def __await__(self) -> Generator[Any, Any, T]: ...
 
 
 class Tasks(Protocol):
     """Spawns tasks and provides the operations that they can await."""
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
         """Schedules a coroutine to start on the next loop iteration. It must not run forever.
 
         If the coroutine raises an exception, awaiting the task raises it again. If the task is
@@ -64,7 +61,7 @@ class Tasks(Protocol):
         """
         ...
 
-    def spawn_essential(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
+    def spawn_essential[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
         """Spawns a task that the process depends on, such as an endless loop or work that other
         tasks wait for indirectly.
 
@@ -115,14 +112,14 @@ class Tasks(Protocol):
         """Returns whether the server is idle and must let its disks sleep."""
         ...
 
-    async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_blocking[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Runs `work(*arguments)` off the event loop, for disk I/O or long computations.
 
         The work runs to completion even if the awaiting task is cancelled.
         """
         ...
 
-    async def run_on_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_on_device[T](self, device: int, work: Callable[..., T], *arguments: Any) -> T:
         """Like `run_blocking`, for work on the blob device with the given number.
 
         Each device has its own thread pool, so a hung device delays only the requests that need it.
@@ -133,7 +130,7 @@ class Tasks(Protocol):
         """
         ...
 
-    async def run_cacheable_on_device(
+    async def run_cacheable_on_device[T](
         self, device: int, work: Callable[..., T], *arguments: Any
     ) -> T:
         """Like `run_on_device`, for work that may be served from memory.
@@ -143,7 +140,7 @@ class Tasks(Protocol):
         """
         ...
 
-    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
+    async def await_device[T](self, device: int, awaitable: Awaitable[T]) -> T:
         """Awaits device work on behalf of a request, with a timeout.
 
         Work that has started continues after the timeout.
@@ -153,14 +150,14 @@ class Tasks(Protocol):
         """
         ...
 
-    async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_briefly[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Like `run_blocking`, for short work that all other tasks must wait for anyway.
 
         The work may run on the event loop, which saves two thread switches.
         """
         ...
 
-    async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
+    async def within[T](self, seconds: float, awaitable: Awaitable[T]) -> T:
         """Awaits `awaitable`, and cancels it after `seconds`.
 
         Raises:
@@ -190,7 +187,7 @@ async def wait_while_dormant(tasks: Tasks) -> None:
         await tasks.wait_while_idle()
 
 
-async def for_each_concurrently(
+async def for_each_concurrently[T](
     tasks: Tasks,
     items: Iterable[T],
     work: Callable[[T], Coroutine[Any, Any, None]],

@@ -258,7 +258,7 @@ def _applied_position_of(index_path: str) -> tuple[int, int] | None:
     try:
         with reader.snapshot() as snapshot:
             return applied_position(snapshot)
-    except (CorruptionError, DeviceError):
+    except CorruptionError, DeviceError:
         return None
     finally:
         reader.close()

@@ -143,7 +143,7 @@ class IndexCheck:
             return [str(error)]
         try:
             return row_problems(snapshot, table, row)
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             return []  # a related row is corrupt and is reported when the scan reaches it
 
     def _open_secret(self, value: object) -> None:

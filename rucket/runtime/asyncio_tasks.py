@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -19,7 +19,6 @@ from rucket.runtime.worker_threads import WorkerThreads
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Generator
 
-T = TypeVar("T")
 
 _POLL_PAUSE_S_MAX: Final = 3.0
 DEVICE_TIMEOUT_S: Final = 30.0
@@ -94,14 +93,14 @@ class AsyncioTasks:
         self.within = Deadlines(self._loop).within
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """See `Tasks.spawn`."""
         task = self._loop.create_task(coroutine, name=name)
         self._tasks.add(task)  # the loop holds only a weak reference
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def spawn_essential(self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def spawn_essential[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """See `Tasks.spawn_essential`."""
         task = self.spawn(coroutine, name)
         task.add_done_callback(_exit_if_failed)
@@ -143,17 +142,17 @@ class AsyncioTasks:
         """See `Tasks.is_dormant`."""
         return ACTIVITY.is_dormant()
 
-    async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_blocking[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_blocking`."""
         result: T = await self._threads.call(work, arguments)
         return result
 
-    async def run_on_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_on_device[T](self, device: int, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_on_device`."""
         result: T = await self._threads_of(device).call(work, arguments)
         return result
 
-    async def run_cacheable_on_device(
+    async def run_cacheable_on_device[T](
         self, device: int, work: Callable[..., T], *arguments: Any
     ) -> T:
         """See `Tasks.run_cacheable_on_device`."""
@@ -177,7 +176,7 @@ class AsyncioTasks:
             )
         return threads
 
-    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
+    async def await_device[T](self, device: int, awaitable: Awaitable[T]) -> T:
         """See `Tasks.await_device`."""
         try:
             return await self.within(self._device_timeout_s, awaitable)
@@ -199,7 +198,7 @@ class AsyncioTasks:
         threads = self._devices.get(device)
         return 0.0 if threads is None else threads.stalled_s
 
-    async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_briefly[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_briefly`."""
         return work(*arguments)
 

@@ -94,5 +94,5 @@ def _numbers(group: Path, name: str) -> list[int]:
 def _read(path: Path) -> str:
     try:
         return path.read_text(errors="surrogateescape")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

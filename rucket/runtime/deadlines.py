@@ -11,14 +11,13 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-T = TypeVar("T")
 
 RESOLUTION_S: Final = 0.1
 _TIMER_PRECISION_S: Final = 0.002
@@ -41,7 +40,7 @@ class Deadlines:
         self._timer: asyncio.TimerHandle | None = None
         self._earliest_s = math.inf  # The next scan is too late for earlier deadlines.
 
-    async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
+    async def within[T](self, seconds: float, awaitable: Awaitable[T]) -> T:
         """Awaits `awaitable`, and cancels it after `seconds` (at most `RESOLUTION_S` late).
 
         Raises:

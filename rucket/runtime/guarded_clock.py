@@ -10,9 +10,7 @@ from __future__ import annotations
 
 import enum
 import mmap
-from typing import Final
-
-from typing_extensions import override
+from typing import Final, override
 
 from rucket.model.hlc import JUMP_MS_MIN
 from rucket.ports.clock import Clock

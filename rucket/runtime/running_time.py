@@ -6,9 +6,7 @@
 from __future__ import annotations
 
 import time
-from typing import Final
-
-from typing_extensions import override
+from typing import Final, override
 
 from rucket.model.algorithms.liveness import RunningTime
 from rucket.runtime.system import SystemClock

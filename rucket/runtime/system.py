@@ -6,8 +6,7 @@ import os
 import random
 import resource
 import time
-
-from typing_extensions import override
+from typing import override
 
 from rucket.ports.clock import Clock
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.ports.threads import Signal, Threads
 from rucket.runtime.worker_threads import away_from_device

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.state.access.authorization_epoch import authorization_epoch
 
@@ -11,7 +11,6 @@ if TYPE_CHECKING:
 
     from rucket.ports.index import Snapshot
 
-T = TypeVar("T")
 
 ENTRIES_MAX: Final = 16_384
 
@@ -27,7 +26,7 @@ class AuthorizationCache:
     def __init__(self) -> None:
         self._current: tuple[int, dict[Hashable, Any]] = 0, {}
 
-    def get(self, snapshot: Snapshot, key: Hashable, find: Callable[[Snapshot], T]) -> T:
+    def get[T](self, snapshot: Snapshot, key: Hashable, find: Callable[[Snapshot], T]) -> T:
         """Returns the cached value for a key, and calls `find(snapshot)` on a cache miss.
 
         None is not cached, so unknown keys cannot fill the cache.

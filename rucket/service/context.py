@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.buckets.compression import DefaultCompression
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,7 +252,7 @@ class ServiceContext:
     identities: AuthorizationCache = field(init=False, default_factory=AuthorizationCache)
     _singletons: dict[object, Any] = field(init=False, default_factory=dict, repr=False)
 
-    def singleton(self, create: Callable[[ServiceContext], T]) -> T:
+    def singleton[T](self, create: Callable[[ServiceContext], T]) -> T:
         """Returns state that a higher layer keeps for this context, creating it on first use."""
         if create not in self._singletons:
             self._singletons[create] = create(self)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import OperatingError
 from rucket.ports.index import ColdPageError
@@ -15,12 +15,11 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot, Snapshot
     from rucket.service.context import ServiceContext
 
-T = TypeVar("T")
 
 _LOOKUPS_IN_FLIGHT_MAX: Final = 256
 
 
-async def read_index(context: ServiceContext, find: Callable[[ReadSnapshot], T]) -> T:
+async def read_index[T](context: ServiceContext, find: Callable[[ReadSnapshot], T]) -> T:
     """Runs a lookup on a new snapshot, in a worker thread if the lookup might block.
 
     Other threads must not use any objects that the lookup modifies.
@@ -31,7 +30,7 @@ async def read_index(context: ServiceContext, find: Callable[[ReadSnapshot], T])
     return await context.index.query(find)
 
 
-async def look_up_rows(context: ServiceContext, find: Callable[[Snapshot], T]) -> T:
+async def look_up_rows[T](context: ServiceContext, find: Callable[[Snapshot], T]) -> T:
     """Like `read_index`, for a few rows. Concurrent lookups in a remote index share statements.
 
     `find` may be interrupted and called again, so it must have no side effects.
@@ -41,7 +40,7 @@ async def look_up_rows(context: ServiceContext, find: Callable[[Snapshot], T]) -
     return await read_index(context, find)
 
 
-async def for_each_lookup(
+async def for_each_lookup[T](
     context: ServiceContext, items: Sequence[T], work: Callable[[T], Coroutine[Any, Any, None]]
 ) -> None:
     """Runs `work` for each item in order, or concurrently if that lets lookups share statements."""

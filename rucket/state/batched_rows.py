@@ -7,9 +7,7 @@ same as without buffering.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.ports.index import Table, Transaction
 

@@ -7,7 +7,7 @@ user's key. A *fingerprint* identifies one declared value of an item. See
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.model.records import Record
@@ -18,7 +18,6 @@ from rucket.state.rows import Codec, prefix_end
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
-T = TypeVar("T")
 
 _ROWS_MAX: Final = 2**62
 
@@ -69,7 +68,7 @@ class DeclaredLimit(Record, frozen=True):
     further: tuple[DeclaredLimit, ...] = ()
 
 
-def _kind(
+def _kind[T](
     number: int, name: str, key_parts: tuple[str] | tuple[str, str], value_type: type[T]
 ) -> EntityKind[T]:
     codec = Codec(value_type)
@@ -94,7 +93,7 @@ DECLARATION_KINDS: Final[dict[int, EntityKind[Any]]] = {
 }
 
 
-def values_by_owner(snapshot: Snapshot, kind: EntityKind[T]) -> dict[str, T]:
+def values_by_owner[T](snapshot: Snapshot, kind: EntityKind[T]) -> dict[str, T]:
     """Returns all values of a kind whose keys have no name."""
     prefix = kind_prefix(kind.number)
     rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), _ROWS_MAX)

@@ -134,7 +134,7 @@ def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
     """Returns whether an entity is well-formed and supported by the given cluster version."""
     try:
         decode_value(entity.key, entity.value)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return False
     return KINDS[entity.key.kind].since_version <= version
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.algorithms.weighted_cache import WeightedCache
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 SMALL_SIZE_BYTES_MAX: Final = 2048
 CACHED_SIZE_BYTES_MAX: Final = 6 * 1024 * 1024
@@ -18,7 +17,7 @@ CACHED_SIZE_BYTES_MAX: Final = 6 * 1024 * 1024
 _SAMPLE_SIZE_BYTES: Final = 64
 
 
-class LargeRowDecoder(Generic[T]):
+class LargeRowDecoder[T]:
     """Caches decoded rows by their bytes, so an entry can never be stale.
 
     Hashing a row of 10,000 parts would cost as much as the rest of a request. A row is therefore

@@ -7,7 +7,7 @@ this rule, and pins the stored bytes of each kind.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -23,11 +23,8 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.rows import Codec
 
-T = TypeVar("T")
-D = TypeVar("D")
 
-
-class Encoding(NamedTuple, Generic[T]):
+class Encoding[T](NamedTuple):
     """Converts the values of notes that, unlike those of a `Codec`, have no format version."""
 
     encode: Callable[[T], bytes]
@@ -43,7 +40,7 @@ def unsigned(size_bytes: int) -> Encoding[int]:
     return Encoding(lambda number: number.to_bytes(size_bytes), int.from_bytes)
 
 
-def packed(decoder: msgspec.msgpack.Decoder[T], description: str = "") -> Encoding[T]:
+def packed[T](decoder: msgspec.msgpack.Decoder[T], description: str = "") -> Encoding[T]:
     """Returns the plain MessagePack encoding of the decoder's type.
 
     An invalid value raises a `CorruptionError` with the description, or msgspec's own error if
@@ -59,7 +56,7 @@ def packed(decoder: msgspec.msgpack.Decoder[T], description: str = "") -> Encodi
     return Encoding(msgspec.msgpack.encode, decode if description else decoder.decode)
 
 
-class Note(msgspec.Struct, Generic[T, D], frozen=True):
+class Note[T, D](msgspec.Struct, frozen=True):
     """A kind of note, whose values have the type `T`.
 
     If a stream has many notes of one kind, `kind[name]` selects the note with that name. It also

@@ -49,10 +49,9 @@ from __future__ import annotations
 
 import struct
 from functools import lru_cache
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.encoding.decoders import msgpack_decoder
@@ -111,11 +110,9 @@ PLACEMENT = b"placement"
 JOINED_REGION_NAME = b"joined_as"
 
 _encoder = msgspec.msgpack.Encoder()
-B = TypeVar("B", bound=bytes)
-T = TypeVar("T")
 
 
-class Codec(Generic[T]):
+class Codec[T]:
     """Encodes and decodes the values of a table.
 
     Args:
@@ -172,7 +169,7 @@ class Codec(Generic[T]):
         return [self.decode(value) for value in values]
 
 
-class ExtensibleCodec(Codec[T]):
+class ExtensibleCodec[T](Codec[T]):
     """A `Codec` for records that have gained fields in later releases.
 
     New fields are omitted while they have their default values, so that older nodes produce
@@ -239,7 +236,7 @@ class _ContentCodec(Codec[Content]):
         return self._prefix + _encoder.encode((record.inline, extents))
 
 
-class EmbeddingCodec(Codec[T]):
+class EmbeddingCodec[T](Codec[T]):
     """A codec for records that contain a version or a content, which it encodes as their rows."""
 
     @override
@@ -575,13 +572,13 @@ def agreed_placement(snapshot: Snapshot) -> AgreedPlacement:
     return AgreedPlacement() if value is None else AGREED_PLACEMENT.decode(value)
 
 
-def filter_referenced(snapshot: Snapshot, blob_ids: Sequence[B]) -> list[B]:
+def filter_referenced[B: bytes](snapshot: Snapshot, blob_ids: Sequence[B]) -> list[B]:
     """Returns the blobs that have at least one reference."""
     preload(snapshot, [Table.BLOB_REFERENCES], blob_ids)
     return [each for each in blob_ids if reference_count(snapshot, each)]
 
 
-def referenced_among(index: IndexReader, blob_ids: Iterable[B]) -> list[B]:
+def referenced_among[B: bytes](index: IndexReader, blob_ids: Iterable[B]) -> list[B]:
     """Like `filter_referenced`, in a new snapshot. This call blocks."""
     listed = list(blob_ids)
     values = index.get_all(Table.BLOB_REFERENCES, listed)

@@ -76,7 +76,7 @@ class Reserve:
             self.has_free_space = self._poll()
         except StorageFullError:
             self.has_free_space = False
-        except (OperatingError, FileNotFoundError):
+        except OperatingError, FileNotFoundError:
             self.has_free_space = True  # The next write will hit the error and report it.
         if had_free_space and not self.has_free_space:
             _logger.error(
@@ -148,7 +148,7 @@ class Reserve:
             self._disk.remove(self._path)
             # Some file systems free the blocks only now.
             self._disk.sync_directory(self._directory)
-        except (OperatingError, FileNotFoundError):
+        except OperatingError, FileNotFoundError:
             return False
         self.has_free_space = False
         _logger.error(

@@ -14,7 +14,7 @@ import json
 import posixpath
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
@@ -28,11 +28,9 @@ if TYPE_CHECKING:
 
 _TEMPORARY_SUFFIX: Final = ".new"
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class DocumentFormat(Generic[T]):
+class DocumentFormat[T]:
     """Defines how one type of document is encoded and decoded.
 
     Attributes:

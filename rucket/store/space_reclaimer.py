@@ -75,7 +75,7 @@ class SpaceReclaimer:
             if is_skipped:
                 return self._is_shrinking
             budget, positions = await self._tasks.run_blocking(self._measure)
-        except (OperatingError, FileNotFoundError):
+        except OperatingError, FileNotFoundError:
             return False  # The next write or flush will hit the error and report it.
         if applied != self._applied:
             self._applied, self._changed_poll = applied, self._poll_count

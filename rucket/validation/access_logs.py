@@ -1,7 +1,7 @@
 """Validates a bucket's access logging configuration."""
 
-from rucket.model.buckets.configurations import LoggingEnabled
 from rucket.model.errors import InvalidArgument, MalformedXML
+lazy from rucket.model.buckets.configurations import LoggingEnabled
 
 LOG_PREFIX_SIZE_BYTES_MAX = 800
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 import msgspec
 import msgspec.inspect
@@ -52,7 +52,6 @@ from rucket.validation.website import check_website_rules
 QUOTA_MAX: Final = 1 << 60
 DEFAULT_EVENTS: Final = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*")
 _CANNED_ACLS: Final = ("private", "public-read", "public-read-write", "authenticated-read")
-T = TypeVar("T", bound=kinds.Configuration)
 
 
 class _Grantee(kinds.Grantee, frozen=True, kw_only=True):
@@ -263,7 +262,9 @@ def read_notifications(
     return check_rules(NotificationConfiguration(queue_configuration=tuple(queues)), targets)
 
 
-def _from_cli_format(document: Mapping[str, Any], kind: type[T], *, strict: bool = True) -> T:
+def _from_cli_format[T: kinds.Configuration](
+    document: Mapping[str, Any], kind: type[T], *, strict: bool = True
+) -> T:
     """Parses a document written in the AWS CLI's JSON format.
 
     The keys are the XML element names, with an ``s`` appended for repeated elements. Unless

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from itertools import combinations
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote_plus
 
 import msgspec
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
     from rucket.model.buckets.notifications import NotificationTarget
 
-R = TypeVar("R", bound=RequestedRule)
 
 RULES_MAX: Final = 100
 _ID_LENGTH_MAX: Final = 255
@@ -169,7 +168,7 @@ def resolve_target(arn: str, usable: Sequence[NotificationTarget]) -> Notificati
     )
 
 
-def _with_id(rule: R) -> R:
+def _with_id[R: RequestedRule](rule: R) -> R:
     """Assigns an ID to a rule that has none.
 
     The ID is derived from the rule's contents, so repeated requests are idempotent.

@@ -116,7 +116,7 @@ class ContendedAdmission:
             if not exchange.host_bucket and exchange.raw_path.startswith(_MINIO_PREFIX):
                 return minio.authenticate(context, exchange).requester, ""
             verified = authenticate(context, signed, now_ms, exchange.host_bucket)
-        except (S3Error, OperatingError):
+        except S3Error, OperatingError:
             return ANONYMOUS, ""
         return verified.requester, verified.access_key_id
 

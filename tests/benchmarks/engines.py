@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable
 from dataclasses import astuple, dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import lmdb
 
@@ -43,7 +42,6 @@ COMMANDS_PER_SYNC = 20_000
 ROWS_PER_PAGE = 1000
 LONG_KEY_SIZE_BYTES = 1024
 MS_START = 1_800_000_000_000
-T = TypeVar("T")
 _HEADINGS = (
     "Engine",
     "Commands/s",
@@ -119,7 +117,7 @@ class TimedRows(Transaction):
         """See `Transaction.delete_range`."""
         self._timed(lambda: self._rows.delete_range(table, start, stop))
 
-    def _timed(self, call: Callable[[], T]) -> T:
+    def _timed[T](self, call: Callable[[], T]) -> T:
         started = time.perf_counter()
         try:
             return call()
@@ -265,7 +263,7 @@ def measure(name: str, directory: Path, objects: SmallObjects, seconds: float) -
     )
 
 
-def start_reader(name: str, directory: Path, count: int, seconds: float) -> "subprocess.Popen[str]":
+def start_reader(name: str, directory: Path, count: int, seconds: float) -> subprocess.Popen[str]:
     """Another process that reads, as a gateway does, while this one writes."""
     command = [sys.executable, "-m", "tests.benchmarks.engines", "--read", str(directory)]
     arguments = ["--engines", name, "--objects", str(count), "--seconds", str(seconds)]

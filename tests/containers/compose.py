@@ -54,6 +54,6 @@ def client_at(port: int) -> Any:
 def is_responding(client: Any) -> bool:
     try:
         client.list_buckets()
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True

@@ -27,9 +27,10 @@ from rucket_platform.errors import EngineUnavailable, PlatformError
 from rucket_platform.image.__main__ import main as build_image
 from rucket_platform.tools.progress import Progress
 from rucket_platform.wait import wait_until
+from tests.hosts.python_image import write_python_layer
 
 _IMAGE = "rucket:test"
-_OFFICIAL_BASE = "python:3.11-slim"
+_OFFICIAL_BASE = "python:3.15-slim"
 _OWN_BASE = "rucket-test-base:bookworm"
 _SUITE = "bookworm"
 _PACKAGES = {
@@ -115,7 +116,7 @@ def _engine(progress: Progress) -> Iterator[None]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _wait_for_engine(daemon: "subprocess.Popen[bytes]", log: Path) -> None:
+def _wait_for_engine(daemon: subprocess.Popen[bytes], log: Path) -> None:
     def answers() -> bool:
         if daemon.poll() is not None:
             lines = log.read_text(errors="replace").splitlines()[-10:]
@@ -128,7 +129,7 @@ def _wait_for_engine(daemon: "subprocess.Popen[bytes]", log: Path) -> None:
     wait_until(answers, timeout_s=_START_TIMEOUT_S, description="dockerd to answer")
 
 
-def _stop(daemon: "subprocess.Popen[bytes]") -> None:
+def _stop(daemon: subprocess.Popen[bytes]) -> None:
     daemon.send_signal(signal.SIGTERM)
     try:
         daemon.wait(_STOP_TIMEOUT_S)
@@ -149,7 +150,9 @@ def _base(progress: Progress, *, may_pull: bool) -> str:
             with progress.step(f"pulling {_OFFICIAL_BASE}", typical_duration="20 seconds"):
                 if _pulled(client):
                     return _OFFICIAL_BASE
-        archive = _CACHE / f"base-{_SUITE}-{client.version()['Arch']}.tar"
+        archive = (
+            _CACHE / f"base-{_SUITE}-{sys.implementation.cache_tag}-{client.version()['Arch']}.tar"
+        )
         if not archive.exists():
             _make_base(progress, archive)
         repository, tag = _OWN_BASE.split(":")
@@ -163,7 +166,7 @@ def _base(progress: Progress, *, may_pull: bool) -> str:
 def _pulled(client: DockerClient) -> bool:
     try:
         client.images.pull(_OFFICIAL_BASE)
-    except (DockerException, OSError):
+    except DockerException, OSError:
         return False
     return True
 
@@ -177,10 +180,13 @@ def _make_base(progress: Progress, archive: Path) -> None:
     _install(progress, "debootstrap")
     with tempfile.TemporaryDirectory(prefix="base-", dir=_made(_CACHE)) as temporary:
         root, draft = Path(temporary) / "root", Path(temporary) / "base.tar"
-        packages = "--include=python3,ca-certificates"
+        packages = "--include=ca-certificates"
         with progress.step("making a base image by debootstrap", typical_duration="40 seconds"):
             command = ["debootstrap", "--variant=minbase", packages, _SUITE, root, *_mirror()]
             _checked(command, prefix=_IN_NAMESPACES)
+            # Debian's Python is too old, so the image gets the one that runs the tests.
+            write_python_layer(layer := Path(temporary) / "python.tar")
+            _checked(["tar", "-C", root, "--skip-old-files", "-xf", layer])
             out = [f"--exclude=./{name}/*" for name in ("proc", "sys", "dev", "var/cache/apt")]
             _checked(
                 ["tar", "-C", root, *out, "--exclude=./var/lib/apt/lists/*", "-cf", draft, "."]

@@ -99,7 +99,7 @@ class Writer(threading.Thread):
     def _read_object(self, history: KeyHistory) -> None:
         try:
             body = self._get(history.key)
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return  # killed meanwhile
         if (violation := history.observe(body)) is not None:
             self.violations.append(violation)
@@ -134,7 +134,7 @@ class Writer(threading.Thread):
                 )["ETag"]
                 for number, piece in enumerate(pieces, 1)
             ]
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return  # killed meanwhile; nothing of it can be seen
         history.begin(value)
         parts: Any = [{"PartNumber": n, "ETag": etag} for n, etag in enumerate(etags, 1)]

@@ -174,7 +174,7 @@ class Project:
                 places = (*process.cmdline(), process.cwd())
                 if str(self.state) in " ".join(places) and process.status() != "zombie":
                     found.append(process)
-            except (psutil.NoSuchProcess, psutil.AccessDenied):
+            except psutil.NoSuchProcess, psutil.AccessDenied:
                 continue
         return found
 

@@ -206,7 +206,7 @@ def test_a_field_added_later_is_skipped_and_one_left_out_has_its_default() -> No
 def _is_equivalent(earlier: object, now: object) -> bool:
     """Whether values of MessagePack differ in nothing but fields that were added at the end."""
     if isinstance(earlier, list) and isinstance(now, list):
-        return len(earlier) <= len(now) and all(map(_is_equivalent, earlier, now))
+        return len(earlier) <= len(now) and all(map(_is_equivalent, earlier, now, strict=False))
     if isinstance(earlier, dict) and isinstance(now, dict):
         return earlier.keys() == now.keys() and all(
             _is_equivalent(value, now[name]) for name, value in earlier.items()

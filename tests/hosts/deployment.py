@@ -21,7 +21,7 @@ from rucket_platform.errors import WaitTimeout
 from rucket_platform.hosts.release import build_archive, release_name
 from rucket_platform.wait import wait_until
 from tests.deploy.project import REPOSITORY, STACK, Project, s3_client
-from tests.hosts.machines import Machines, missing_programs, python_of_system
+from tests.hosts.machines import Machines, missing_programs
 from tests.support.terminal import Answer, Terminal
 
 # Three machines start their servers on the cores of this one.
@@ -168,7 +168,7 @@ def wait_for_node(address: str) -> None:
 
 def build_release() -> None:
     """Build what the machines run: once, and not within the time that a command may take."""
-    build_archive(release_name(), platform.machine(), python_of_system())
+    build_archive(release_name(), platform.machine(), sys.version_info[:2])
 
 
 def machines_or_skip(directory: Path, count: int) -> Machines:

@@ -256,6 +256,6 @@ class Fleet:
 def _succeeds(client: S3Client, call: str, key: str) -> bool:
     try:
         getattr(client, call)(Bucket=_MARKS, Key=key)
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True

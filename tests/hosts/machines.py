@@ -279,13 +279,6 @@ def missing_programs() -> list[str]:
     return [program for program in PROGRAMS if shutil.which(program, path=path) is None]
 
 
-def python_of_system() -> tuple[int, int]:
-    """The version of the one that machines have in common with this one."""
-    program = "import sys; print(*sys.version_info[:2])"
-    major, minor = subprocess.check_output(["/usr/bin/python3", "-c", program]).split()
-    return int(major), int(minor)
-
-
 def _answers(config: Path, address: str) -> bool:
     command = ["ssh", "-F", str(config), "-o", "BatchMode=yes", address, "true"]
     return subprocess.run(command, capture_output=True, check=False).returncode == 0

@@ -1,20 +1,23 @@
 """An image with this machine's Python and nothing else, as `docker save` writes one.
 
-It stands for `python:3.11-slim`, which no test has to get from a registry.
+It stands for `python:3.15-slim`, which no test has to get from a registry.
 """
 
 import hashlib
 import io
 import json
+import os
 import platform
+import re
 import subprocess
+import sys
 import sysconfig
 import tarfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 NAME = "python:of-this-machine"
-_PYTHON = Path("/usr/bin/python3")
+PYTHON = Path(sys.executable).resolve()
 # Wheels need them, Python does not.
 _FURTHER_LIBRARIES = (
     *("libstdc++.so.6", "libgcc_s.so.1"),
@@ -24,20 +27,18 @@ _LINKS = {name: f"usr/{name}" for name in ("bin", "lib", "lib64")}
 
 
 def save_python(archive: Path, settings: Mapping[str, object] | None = None) -> None:
-    """Write the image of the system's Python to `archive`."""
+    """Write the image of this Python to `archive`."""
     layer = archive.with_name("layer.tar")
-    write_python_layer(layer, [Path("/usr/bin/setpriv")])  # python:3.11-slim has it too
+    write_python_layer(layer, [Path("/usr/bin/setpriv")])  # python:3.15-slim has it too
     save_image(archive, NAME, [layer], settings or {})
     layer.unlink()
 
 
 def write_python_layer(layer: Path, programs: Sequence[Path] = ()) -> None:
-    """Write the system's Python to `layer`, with further `programs`."""
-    python = _PYTHON.resolve()
-    modules = Path(_said(str(python), "-c", "import os; print(os.path.dirname(os.__file__))"))
-    write_layer(layer, [python, *programs], modules)
+    """Write this Python to `layer`, with further `programs`."""
+    write_layer(layer, [PYTHON, *programs], Path(sysconfig.get_path("stdlib")))
     with tarfile.open(layer, "a") as file:
-        file.addfile(_link("usr/bin/python3", python.name))
+        file.addfile(_link("usr/bin/python3", str(PYTHON)))
 
 
 def write_layer(layer: Path, programs: Sequence[Path], *folders: Path) -> None:
@@ -90,12 +91,12 @@ def _libraries(programs: list[Path]) -> list[Path]:
     folder = Path("/usr/lib") / str(sysconfig.get_config_var("MULTIARCH"))
     paths |= {folder / name for name in _FURTHER_LIBRARIES}
     # /lib is a link to /usr/lib, here as in the image.
-    return sorted({Path("/usr") / str(path).removeprefix("/usr").lstrip("/") for path in paths})
+    return sorted({Path(os.path.normpath(re.sub(r"^/lib", "/usr/lib", str(one)))) for one in paths})
 
 
 def _needed(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
     # Bytecode stays: in a read-only root, every start would compile the standard library.
-    return None if entry.name.endswith(("/test", ".a")) else entry
+    return None if entry.name.endswith(("/test", "/site-packages", ".a")) else entry
 
 
 def _digest(path: Path) -> str:

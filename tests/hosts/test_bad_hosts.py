@@ -129,7 +129,7 @@ def test_a_clock_that_is_apart_is_named(deployment: Deployment) -> None:
     if not libraries:
         pytest.skip("libfaketime isn't installed")
     address, python = _declare_fourth_node(deployment), "/usr/local/sbin/python3"
-    late = f'#!/bin/sh\nLD_PRELOAD={libraries[0]} FAKETIME=-90 exec /usr/bin/python3 "$@"'
+    late = f'#!/bin/sh\nLD_PRELOAD={libraries[0]} FAKETIME=-90 exec python3.15 "$@"'
     deployment.machines.run(address, f"echo {shlex.quote(late)} > {python}; chmod +x {python}")
 
     refused = deployment.terminal.type("make up", expect=FAILED).err

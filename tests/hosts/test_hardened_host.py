@@ -89,7 +89,7 @@ def node(
             made.run("rm -f /usr/bin/podman")
             start_docker(deployment, made.address)
         if request.param != "python":
-            made.run("rm -f /usr/bin/python3*")
+            made.run("rm -f /usr/bin/python3* /usr/local/bin/python3*")
             save_python(deployment.directory / "python.tar")
             deployment.terminal.type("export RUCKET_PYTHON_IMAGE=~/python.tar")
         made.run("echo 'umask 077' > /root/.bashrc; mkdir -p -m 700 /home/alice")

@@ -207,7 +207,7 @@ def test_a_load_balancer_of_the_manual_leads_past_a_dead_node(
     def is_ready(address: str) -> bool:
         try:
             return works(f"https://{address}:9000")
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
 
     machines.run(balancer, f"echo {shlex.quote(text)} >> {file} && systemctl start {program}")

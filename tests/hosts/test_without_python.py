@@ -25,7 +25,7 @@ _BUCKET = "photos"
 def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     """A region of one node on such a host, brought up."""
     with declared(tmp_path_factory.mktemp("hosts")) as made:
-        made.machines.run(made.host["eu-1"], "rm -f /usr/bin/python3*")
+        made.machines.run(made.host["eu-1"], "rm -f /usr/bin/python3* /usr/local/bin/python3*")
         whole = made.topology()
         (region,) = whole["regions"]
         made.project.declare({**whole, "regions": [{**region, "nodes": region["nodes"][:1]}]})
@@ -98,7 +98,7 @@ def test_nothing_but_the_image_is_left(deployment: Deployment) -> None:
 def test_docker_runs_the_server_as_podman_does(deployment: Deployment) -> None:
     """On another host, after the region before has gone; after a power cut as well."""
     machines, terminal, address = deployment.machines, deployment.terminal, deployment.host["eu-3"]
-    machines.run(address, "rm -f /usr/bin/python3* /usr/bin/podman")
+    machines.run(address, "rm -f /usr/bin/python3* /usr/local/bin/python3* /usr/bin/podman")
     start_docker(deployment, address)
     whole = deployment.topology()
     (region,) = whole["regions"]

@@ -86,7 +86,7 @@ class Cluster:
             daemon.wait()
 
     @contextmanager
-    def beside(self) -> Iterator["Cluster"]:
+    def beside(self) -> Iterator[Cluster]:
         """A second Kubernetes of one node, of which nothing stays after the block.
 
         Tests reach both; what is in one reaches nothing of the other.

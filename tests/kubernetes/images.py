@@ -7,6 +7,7 @@ import io
 import json
 import re
 import shlex
+import sys
 import tarfile
 from functools import partial
 from pathlib import Path
@@ -16,7 +17,6 @@ from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket_platform.image.context import ContextPlan, prepare_context
 from rucket_platform.substrates.peers import locked
 from tests.deploy.project import REPOSITORY
-from tests.hosts.machines import python_of_system
 from tests.hosts.python_image import architecture, save_image, write_layer, write_python_layer
 
 RUCKET_IMAGE: Final = "localhost/rucket:test"
@@ -34,7 +34,7 @@ def save_images(directory: Path) -> None:
     """Write the images to `directory`; nodes load each `NAME.image` at their first start."""
     context = REPOSITORY / "dist" / "kubernetes"  # where dependencies stay for the next run
     context.mkdir(parents=True, exist_ok=True)
-    plan = ContextPlan(context, architecture(), python_of_system())
+    plan = ContextPlan(context, architecture(), sys.version_info[:2])
     base, own = directory / "base.tar", directory / "rucket.tar"
     with locked(context):
         prepare_context(plan, lambda _: None)

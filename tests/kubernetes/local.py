@@ -43,7 +43,6 @@ _DEBIAN_PACKAGES: Final = {
     "iptables": "iptables",
     "ip": "iproute2",
     "mkfs.xfs": "xfsprogs",
-    "/usr/bin/python3": "python3",
 }
 _APART: Final = ("unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child")
 _INSTALL_S: Final = 600.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.buckets.compression import DefaultCompression
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from rucket.model.records import Record
 
-T = TypeVar("T")
 
 INLINE_SIZE_BYTES_MAX = 64
 _SEGMENT_SIZE_BYTES = 256 * 1024
@@ -106,7 +105,7 @@ class Node:
         """The file of the index."""
         return self.directory / "index.db"
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """What `work` returns."""
         return self.loop.run_until_complete(work)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import S3Error
 from rucket.model.records import Checksum
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from rucket.service.s3.objects import StoredObject
     from tests.model.node import Node
 
-T = TypeVar("T")
 
 PIECE_SIZE_BYTES = 1024 * 1024
 _DESCRIPTION = ObjectDescription({"content-type": "text/plain"}, {"of": "model"})
@@ -80,11 +79,11 @@ class Client:
         self._node = node
         self.last_modified_ms = 0
 
-    def request(self, request: Coroutine[Any, Any, T]) -> T | Refused:
+    def request[T](self, request: Coroutine[Any, Any, T]) -> T | Refused:
         """The answer, or why there is none."""
         return self._node.run(_refused_or(request))
 
-    def ask_together(self, requests: Sequence[Coroutine[Any, Any, T]]) -> list[T | Refused]:
+    def ask_together[T](self, requests: Sequence[Coroutine[Any, Any, T]]) -> list[T | Refused]:
         """The answers to requests that are there at the same time."""
 
         async def all_of_them() -> list[T | Refused]:
@@ -237,7 +236,7 @@ class Client:
         return stored.etag
 
 
-async def _refused_or(request: Coroutine[Any, Any, T]) -> T | Refused:
+async def _refused_or[T](request: Coroutine[Any, Any, T]) -> T | Refused:
     try:
         return await request
     except S3Error as error:

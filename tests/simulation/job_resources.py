@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.model.algorithms.latency_histogram import BUCKET_COUNT

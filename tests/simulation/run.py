@@ -322,7 +322,7 @@ class _Run:
         """Reads one object, or is told that it can't be read, if a power cut may have taken it."""
         try:
             await self._last_client.read(key)
-        except (UnavailableError, AnswerBrokenOffError):
+        except UnavailableError, AnswerBrokenOffError:
             lost = self._world.window.may_be_lost
             if not needs_any(self._gateway, BUCKET, key, lost):
                 raise
@@ -333,7 +333,7 @@ class _Run:
             try:
                 if await request() is not False:
                     return
-            except (ConnectionLostError, TimeoutError, UnavailableError):
+            except ConnectionLostError, TimeoutError, UnavailableError:
                 pass
             await self._world.client_tasks.sleep(_TRY_PAUSE_S)
         raise SimulationError("the server doesn't come back")

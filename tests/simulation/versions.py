@@ -95,7 +95,7 @@ class VersionKeeper:
             (_, act) = self._random.choices(actions, weights)[0]
             try:
                 await act()
-            except (ConnectionLostError, TimeoutError, UnavailableError):
+            except ConnectionLostError, TimeoutError, UnavailableError:
                 self._count("no answer about versions")
 
     def _count(self, what: str) -> None:

@@ -198,7 +198,7 @@ class SimulatedFile:
             self._device.maybe_fail(self._device.faults.write_error_rate, self._path, "write")
             missing = contents.missing_pages(offset, len(data))
             self._device.take_room(self._inode, missing, self._path)
-        except (DeviceError, StorageFullError):
+        except DeviceError, StorageFullError:
             self._write_partly(offset, data)
             raise
         contents.write(offset, data)

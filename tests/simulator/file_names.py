@@ -10,19 +10,18 @@ from __future__ import annotations
 import posixpath
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Iterable
 
-T = TypeVar("T")
 
 _KEEP_PROBABILITIES = (0.0, 0.2, 0.5, 0.8, 1.0)
 
 
 @dataclass(frozen=True)
-class _Change(Generic[T]):
+class _Change[T]:
     """What a path names from now on; None: nothing."""
 
     paths: tuple[tuple[str, T | None], ...]
@@ -32,7 +31,7 @@ class _Change(Generic[T]):
         return frozenset(posixpath.dirname(path) for path, _ in self.paths)
 
 
-class FileNames(Generic[T]):
+class FileNames[T]:
     """Paths and what they name."""
 
     def __init__(self) -> None:
@@ -133,7 +132,7 @@ class FileNames(Generic[T]):
                 self._directories[directory or "/"].add(name)
 
 
-def _execute(change: _Change[T], names: dict[str, T]) -> None:
+def _execute[T](change: _Change[T], names: dict[str, T]) -> None:
     for path, named in change.paths:
         if named is None:
             names.pop(path, None)

@@ -161,7 +161,7 @@ class InlineLink(LinkWorld):
         def run():
             try:
                 return work(*arguments)
-            except (OperatingError, FileNotFoundError, MalformedMessageError):
+            except OperatingError, FileNotFoundError, MalformedMessageError:
                 raise
             except Exception as error:  # The server would hide a bug in an error response.
                 raise SimulationError(f"the link's server failed: {error!r}") from error

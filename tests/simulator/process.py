@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError
 from tests.simulator.activity import SimulatedActivity
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
     from tests.simulator.scheduler import Scheduler, SimulatedPromise, SimulatedTask
 
-T = TypeVar("T")
 
 WALL_CLOCK_START_MS = 1_767_225_600_000  # 2026-01-01T00:00:00Z
 
@@ -120,14 +119,14 @@ class SimulatedTasks:
         self._hanging_devices = hanging_devices
         self._silent_devices: set[int] = set()
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> SimulatedTask[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> SimulatedTask[T]:
         """See `Tasks.spawn`."""
         if not self._process.alive:
             coroutine.close()  # nobody ever will
         self._process.check_alive()
         return self._scheduler.spawn(self._process, coroutine, name)
 
-    def spawn_essential(self, coroutine: Coroutine[Any, Any, T], name: str) -> SimulatedTask[T]:
+    def spawn_essential[T](self, coroutine: Coroutine[Any, Any, T], name: str) -> SimulatedTask[T]:
         """See `Tasks.spawn_essential`. Who runs the process awaits `Process.failure`."""
         task = self.spawn(coroutine, name)
         task.is_essential = True
@@ -172,16 +171,16 @@ class SimulatedTasks:
         finally:
             timer.cancel()
 
-    async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_briefly[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_briefly`. More can happen meanwhile than in production."""
         return await self.run_blocking(work, *arguments)
 
-    async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_blocking[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_blocking`. The work is one step, some time after the call and some time
         before its result is known."""
         return await self._run(None, work, arguments)
 
-    async def _run(
+    async def _run[T](
         self, device: int | None, work: Callable[..., T], arguments: tuple[Any, ...]
     ) -> T:
         self._process.check_alive()
@@ -212,7 +211,7 @@ class SimulatedTasks:
         self._scheduler.call_later(self._delay_s(), begin, self._process)
         return await done  # type: ignore[no-any-return]
 
-    async def run_on_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_on_device[T](self, device: int, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_on_device`."""
         if device in self._silent_devices:
             if device in self._hanging_devices:
@@ -220,13 +219,13 @@ class SimulatedTasks:
             self._silent_devices.discard(device)
         return await self._run(device, work, arguments)
 
-    async def run_cacheable_on_device(
+    async def run_cacheable_on_device[T](
         self, device: int, work: Callable[..., T], *arguments: Any
     ) -> T:
         """See `Tasks.run_cacheable_on_device`."""
         return await self.run_on_device(device, work, *arguments)
 
-    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
+    async def await_device[T](self, device: int, awaitable: Awaitable[T]) -> T:
         """See `Tasks.await_device`."""
         try:
             return await self.within(_DEVICE_PATIENCE_S, awaitable)
@@ -234,7 +233,7 @@ class SimulatedTasks:
             self._silent_devices.add(device)
             raise DeviceUnavailableError(f"device {device} doesn't answer") from error
 
-    async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
+    async def within[T](self, seconds: float, awaitable: Awaitable[T]) -> T:
         """See `Tasks.within`. The awaitable runs in the calling task, as with asyncio.timeout."""
         self._process.check_alive()
         task = self._scheduler.current_task

@@ -20,7 +20,7 @@ import gc
 import heapq
 import random
 import sys
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from tests.simulator.errors import (
     Cancelled,
@@ -37,13 +37,12 @@ if TYPE_CHECKING:
     from tests.simulator.process import Process
     from tests.simulator.trace import Trace
 
-T = TypeVar("T")
 
 TURN_COUNT_MAX = 300_000
 _UNAWAITED_GRACE_S = 1.0
 
 
-class SimulatedPromise(Generic[T]):
+class SimulatedPromise[T]:
     """The `Promise` port. As with an asyncio future, cancelling a task that awaits a promise
     cancels the promise, for everybody else who awaits it, too."""
 
@@ -97,7 +96,7 @@ class SimulatedPromise(Generic[T]):
         return cast("T", self._value)
 
 
-class SimulatedTask(SimulatedPromise[T]):
+class SimulatedTask[T](SimulatedPromise[T]):
     """The `Task` port: a promise that a coroutine keeps."""
 
     def __init__(
@@ -191,7 +190,7 @@ class Scheduler:
         """A new, unset promise."""
         return SimulatedPromise(self, label)
 
-    def spawn(
+    def spawn[T](
         self, process: Process, coroutine: Coroutine[Any, Any, T], name: str
     ) -> SimulatedTask[T]:
         """Starts a task of `process`."""
@@ -237,7 +236,7 @@ class Scheduler:
         finally:
             self._may_block = before
 
-    def run_work(self, process: Process, work: Callable[[], T]) -> T:
+    def run_work[T](self, process: Process, work: Callable[[], T]) -> T:
         """Calls `work` as a thread of `process` would; also where another one waits for that."""
         before = self.current_process, self._in_blocking_work
         self.current_process, self._in_blocking_work = process, True
@@ -246,7 +245,7 @@ class Scheduler:
         finally:
             self.current_process, self._in_blocking_work = before
 
-    def run(self, process: Process, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, process: Process, main: Coroutine[Any, Any, T]) -> T:
         """Runs everything until `main`, a task of `process`, has ended, and returns its result.
 
         Raises:

@@ -8,7 +8,7 @@ timer, which the seed decides, is due.
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from tests.simulator.process import SimulatedTasks
 from tests.simulator.threads import SimulatedThreads
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from tests.simulator.process import Process
 
-T = TypeVar("T")
 
 _here = threading.local()
 _THREAD_DELAY_S = 0.0005
@@ -98,7 +97,7 @@ class InterleavedThreads(SimulatedThreads):
 class InterleavedTasks(SimulatedTasks):
     """The `Tasks` port with blocking work that takes turns."""
 
-    async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_blocking[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_blocking`."""
         self._process.check_alive()
         done = self._scheduler.promise("interleaved blocking work")

@@ -85,5 +85,5 @@ def under_load(clients: Sequence[S3Client], bucket: str, prefix: str) -> Iterato
 def _is_readable(client: S3Client, bucket: str, key: str) -> bool:
     try:
         return client.get_object(Bucket=bucket, Key=key)["Body"].read() == body_of(key)
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False

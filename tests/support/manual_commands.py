@@ -25,7 +25,7 @@ _COMMAND: Final = re.compile(
 
 EXEMPT: Final = {
     # The internet
-    "docker pull python:3.11-slim": "takes a registry",
+    "docker pull python:3.15-slim": "takes a registry",
     "apt install prometheus": "takes a mirror of Debian",
     "rucketctl tools --yaml": "needs a download; test_yaml_program.py calls the same installer",
     # AWS

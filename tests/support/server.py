@@ -240,7 +240,7 @@ class RucketProcess:
         try:
             connection.request("GET", f"/minio/health/{page}")
             return connection.getresponse().status == 200
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False
         finally:
             connection.close()

@@ -6,9 +6,8 @@ values, tables and lists of tables.
 
 import tomllib
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
-Toml: TypeAlias = str | int | float | bool | Sequence["Toml"] | Mapping[str, "Toml"]
+type Toml = str | int | float | bool | Sequence["Toml"] | Mapping[str, "Toml"]
 
 
 def to_toml(config: Mapping[str, Toml]) -> str:

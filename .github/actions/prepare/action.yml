@@ -7,7 +7,7 @@ runs:
     # The oldest supported version. The image has it too, and its bytecode is compiled here.
     - uses: actions/setup-python@v6
       with:
-        python-version: "3.11"
+        python-version: "3.15"
     - uses: actions/setup-go@v6
       with:
         # The newest version that any go.mod needs: this action forbids toolchain downloads.
@@ -26,4 +26,4 @@ runs:
       run: |
         mapfile -t programs < <(type -ap helm pulumi pulumi-language-python pulumi-language-python-exec)
         sudo rm -f -- "${programs[@]}"
-        echo PYTHON=python3.11 >>"$GITHUB_ENV"
+        echo PYTHON=python3.15 >>"$GITHUB_ENV"

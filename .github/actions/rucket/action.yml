@@ -41,7 +41,7 @@ runs:
     - id: python
       uses: actions/setup-python@v6
       with:
-        python-version: "3.11"
+        python-version: "3.15"
         update-environment: false
     # Inputs reach the script only as environment variables, so they cannot inject commands.
     - id: run

@@ -55,5 +55,5 @@ def _random_bytes(size_bytes: int) -> memoryview:
 
 
 @cache
-def _hash_of_random_bytes(size_bytes: int) -> "Hash":
+def _hash_of_random_bytes(size_bytes: int) -> Hash:
     return hashlib.sha256(_random_bytes(size_bytes))

@@ -48,7 +48,7 @@ class Endpoint:
         ports = (self.port, *self.other_ports)
         return self.host, ports[connection_number % len(ports)]
 
-    def node(self, number: int) -> "Endpoint":
+    def node(self, number: int) -> Endpoint:
         """Return an endpoint that sends all connections to one node."""
         return replace(self, port=self.address(number)[1], other_ports=())
 

@@ -74,7 +74,7 @@ class Response:
     body: bytes
 
 
-Script = Generator[Request, Response, None]
+Script = Generator[Request, Response]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ def run_scripts(
 
 
 def _loop(
-    poller: select.epoll, connections: dict[int, "_Connection"], seconds: float, timeout_s: float
+    poller: select.epoll, connections: dict[int, _Connection], seconds: float, timeout_s: float
 ) -> RunMeasurement:
     latencies: dict[str, list[float]] = {}
     clock = time.perf_counter

@@ -137,7 +137,7 @@ class Store:
         s3 = self.s3()
         try:
             s3.create_bucket(Bucket=name)
-        except (s3.exceptions.BucketAlreadyOwnedByYou, s3.exceptions.BucketAlreadyExists):
+        except s3.exceptions.BucketAlreadyOwnedByYou, s3.exceptions.BucketAlreadyExists:
             s3.head_bucket(Bucket=name)
 
     def close(self) -> None:

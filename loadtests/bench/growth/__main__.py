@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import fmean
-from typing import TypeVar
 
 import psutil
 
@@ -34,8 +33,6 @@ from rucket_platform.command_line import positive_int
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
 from rucket_platform.topology import SettingValue
-
-T = TypeVar("T")
 
 KIB = 1024
 SIZES_BYTES = (KIB, 64 * KIB)
@@ -178,7 +175,7 @@ def mean_batch_size(before: str, after: str) -> float:
     return commands / batches if batches else 1.0
 
 
-def _measure_usage(members: Rucket, action: Callable[[], T]) -> tuple[T, list[Usage]]:
+def _measure_usage[T](members: Rucket, action: Callable[[], T]) -> tuple[T, list[Usage]]:
     """Call a function, and return its result and each node's resource usage per second."""
     before, began_s = _usage_by_node(members), time.monotonic()
     result = action()

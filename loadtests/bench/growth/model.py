@@ -116,7 +116,7 @@ class Cluster:
             return min(max(0.0, found), large_batch_cost * high_load.batch_size)
 
         leader, other = (
-            Usage(*map(per_batch, small_batch_cost, large_batch_cost))
+            Usage(*map(per_batch, small_batch_cost, large_batch_cost, strict=False))
             for small_batch_cost, large_batch_cost in zip(
                 self.costs(low_load), self.costs(high_load), strict=True
             )

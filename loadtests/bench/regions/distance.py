@@ -137,9 +137,9 @@ def _delay(name: str, options: argparse.Namespace, folder: Path) -> Result:
             for shape in (near, far)
         ]
         rows += [
-            {"Transfer": title}
-            | ({"Store": store} if options.baseline else {})
-            | {
+            {
+                "Transfer": title,
+                **({"Store": store} if options.baseline else {}),
                 "Size": str(load),
                 "MiB/s without delay": rates[0][load] * load.size_bytes / MIB,
                 f"MiB/s at {far}": rates[1][load] * load.size_bytes / MIB,

@@ -6,8 +6,7 @@ Source: Garage documentation, "Quick start" and "Configuration file format".
 import secrets
 import subprocess
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.clients.store import Store

@@ -6,9 +6,7 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.servers.deployment import (

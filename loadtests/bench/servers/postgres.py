@@ -8,9 +8,7 @@ import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self
-
-from typing_extensions import override
+from typing import Self, override
 
 from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.hardware.processes import ProcessTree

@@ -40,7 +40,7 @@ class Traffic:
     received_bytes: int
     connections: int
 
-    def __sub__(self, earlier: "Traffic") -> "Traffic":
+    def __sub__(self, earlier: Traffic) -> Traffic:
         return Traffic(*(a - b for a, b in zip(astuple(self), astuple(earlier), strict=True)))
 
 

@@ -6,9 +6,9 @@ import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import override
 
 import httpx
-from typing_extensions import override
 
 from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.servers.deployment import (

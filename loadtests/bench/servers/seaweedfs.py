@@ -3,9 +3,9 @@
 import json
 import secrets
 from pathlib import Path
+from typing import override
 
 from botocore.exceptions import BotoCoreError, ClientError
-from typing_extensions import override
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
@@ -53,6 +53,6 @@ class SeaweedFs(Deployment):
         """Whether the volume server has registered, which the health check does not wait for."""
         try:
             self.store.s3().put_object(Bucket=self.store.bucket, Key="ready", Body=b"ready")
-        except (BotoCoreError, ClientError, EndpointError):
+        except BotoCoreError, ClientError, EndpointError:
             return False
         return True

@@ -12,9 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import count, islice
-from typing import Protocol
-
-from typing_extensions import override
+from typing import Protocol, override
 
 from loadtests.bench.clients.distinct_bodies import distinct_body
 from loadtests.bench.clients.http_load import (

@@ -698,5 +698,5 @@ def _api_error(response: httpx.Response) -> AdminApiError:
     try:
         error = response.json()["error"]
         return AdminApiError(response.status_code, str(error["code"]), str(error["message"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return AdminApiError(response.status_code, "UnexpectedAnswer", response.text[:200])

@@ -11,13 +11,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import Any, TypeAlias
+from typing import Any
 
 from botocore.exceptions import ClientError
 
 from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
-Client: TypeAlias = Any
+type Client = Any
 """A boto3 S3 client."""
 
 _GROUPS = "http://acs.amazonaws.com/groups/global/"
@@ -124,7 +124,9 @@ def _is_equivalent(declared: Any, found: Any) -> bool:
             for key in declared.keys() | found.keys()
         )
     if isinstance(declared, list) and isinstance(found, list):
-        return len(declared) == len(found) and all(map(_is_equivalent, declared, found))
+        return len(declared) == len(found) and all(
+            map(_is_equivalent, declared, found, strict=False)
+        )
     return bool(declared == found) or (_is_empty(declared) and _is_empty(found))
 
 

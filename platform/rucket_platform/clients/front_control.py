@@ -18,7 +18,7 @@ import tempfile
 import time
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 DIRECTORY_VARIABLE: Final = "RUCKET_FRONT_STATE_DIR"
 
@@ -74,9 +74,6 @@ class PinRequest:
     sent_s: float = 0.0
 
 
-_Document = TypeVar("_Document", Routing, PinRequest)
-
-
 def read_routing(directory: Path) -> Routing | None:
     """Return what a load balancer has last reported, or None if there is no valid report."""
     return _read(directory / _ROUTING, Routing)
@@ -114,13 +111,13 @@ def send_request(directory: Path, request: PinRequest) -> Routing | None:
     return None
 
 
-def _read(path: Path, kind: type[_Document]) -> _Document | None:
+def _read[Document: (Routing, PinRequest)](path: Path, kind: type[Document]) -> Document | None:
     try:
         # On a host, root reads from a directory that an unprivileged user owns.
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
             found = json.loads(file.read(_SIZE_BYTES_MAX))
         return kind(**{each.name: found[each.name] for each in fields(kind) if each.name in found})
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
 
 

@@ -126,7 +126,7 @@ def _send_request(
         connection.request("GET", target, headers=headers)
         with connection.getresponse() as response:
             return _Response(response.status, response.getheader(_REGION_HEADER, ""))
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return _Response(None)
     finally:
         connection.close()

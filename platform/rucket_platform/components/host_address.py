@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from rucket_platform.topology import Host, Topology
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +48,12 @@ def properties_of(host: Host, addresses: Mapping[str, HostAddress]) -> dict[str,
     return {**host_properties(host), **({} if override is None else override.properties())}
 
 
-def with_addresses(
+def with_addresses[Result](
     topology: Topology,
     addresses: Mapping[str, HostAddress],
     hosts: Iterable[str | None],
-    function: Callable[[Topology], _Result],
-) -> _Result | pulumi.Output[_Result]:
+    function: Callable[[Topology], Result],
+) -> Result | pulumi.Output[Result]:
     """Call the given function with the topology as soon as the hosts' addresses are known.
 
     The call is immediate if none of these addresses comes from another resource.

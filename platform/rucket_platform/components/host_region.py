@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Node, Topology
 
 _BOOT_TIMEOUT_S = 600.0
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,9 +73,9 @@ class HostsArgs:
             return {}
         return {"instance_id": address.instance_id}
 
-    def with_addresses(
-        self, nodes: Iterable[Node], work: Callable[[Topology], _Result]
-    ) -> _Result | pulumi.Output[_Result]:
+    def with_addresses[Result](
+        self, nodes: Iterable[Node], work: Callable[[Topology], Result]
+    ) -> Result | pulumi.Output[Result]:
         """Call the given function with the topology once the hosts' addresses are known."""
         hosts = [node.host for node in nodes]
         return with_addresses(self.topology, self.addresses, hosts, work)

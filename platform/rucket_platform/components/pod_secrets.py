@@ -43,9 +43,10 @@ def with_certificate(
     """Return chart values whose pods serve a certificate from `Certificates.of`."""
     name = f"{region}-stack-tls"
     files = {"tls.crt": "certificate", "tls.key": "certificate_key", "ca.crt": "authority"}
-    data = {
-        file: pulumi.Output.from_input(issued[key]).apply(_encoded) for file, key in files.items()
+    texts: dict[str, pulumi.Output[str]] = {
+        file: pulumi.Output.from_input(issued[key]) for file, key in files.items()
     }
+    data = {file: text.apply(_encoded) for file, text in texts.items()}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
     return {
         **values,

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import logging
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket_platform.front.client import ClientConnection, Gate
 from rucket_platform.front.proxy_header import proxy_header
@@ -28,7 +28,6 @@ _LOCAL_RESOURCE_ERRORS: Final = frozenset(
 )
 """Errors caused by local resource exhaustion, which do not count against a node's health."""
 
-_Side = TypeVar("_Side", bound=RelayConnection)
 
 _logger = logging.getLogger(__name__)
 
@@ -137,7 +136,7 @@ class Listener:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _untrack(self, side: _Side, connections: set[_Side]) -> None:
+    def _untrack[Side: RelayConnection](self, side: Side, connections: set[Side]) -> None:
         connections.discard(side)
         if not self._clients and not any(node.connections for node in self._regions.nodes):
             self._is_empty.set()

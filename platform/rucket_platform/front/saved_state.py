@@ -94,7 +94,7 @@ class SavedState:
             return
         try:
             fcntl.lockf(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             raise PostponedError("a second load balancer process is running") from None
         try:
             yield

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from statistics import median
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import HostKeyUnknown, HostOff, HostUnreachable, SubstrateError
 from rucket_platform.hosts.agent import messages
@@ -29,8 +29,6 @@ _DATA_BYTES_MIN = 1024 * 1024 * 1024
 _CLOCK_SKEW_S_MAX = 0.5
 _MEBIBYTE = 1024 * 1024
 _BOOT_PAUSE_S = 2.0
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,12 +153,12 @@ def find_blocked_ports(requirements: Sequence[HostRequirements]) -> list[str]:
     return [*errors, *blocked]
 
 
-def run_on_hosts(
-    function: Callable[[HostRequirements], _Result], requirements: Sequence[HostRequirements]
-) -> list[_Result | SubstrateError]:
+def run_on_hosts[Result](
+    function: Callable[[HostRequirements], Result], requirements: Sequence[HostRequirements]
+) -> list[Result | SubstrateError]:
     """Run `function` for all hosts concurrently. A failed host yields its error as the result."""
 
-    def attempt(entry: HostRequirements) -> _Result | SubstrateError:
+    def attempt(entry: HostRequirements) -> Result | SubstrateError:
         try:
             return function(entry)
         except SubstrateError as error:

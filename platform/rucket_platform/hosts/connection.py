@@ -32,7 +32,7 @@ from rucket_platform.hosts.python_image import image_archive
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket_platform.hosts.agent.messages import Operation, Request, Response
+    from rucket_platform.hosts.agent.messages import Operation
     from rucket_platform.topology import Host
 
 _PORT = 22
@@ -63,7 +63,7 @@ _BOOTSTRAP = (
 _FIND_RUNTIME = """
 echo
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-fits="import sys; sys.exit(sys.version_info < (3, 11))"
+fits="import sys; sys.exit(sys.version_info < (3, 15))"
 [ "$(id -u)" = 0 ] && sudo= || sudo="sudo -n"
 python= engine=
 for name in $PYTHONS; do
@@ -74,7 +74,7 @@ done
     command -v $name >/dev/null && engine=$name && break
 done
 """
-_PYTHONS = "python3 python3.14 python3.13 python3.12 python3.11"
+_PYTHONS = "python3 python3.15"
 _ENGINES = "podman docker"
 _RUN_AGENT = f"""
 [ -z "$python" ] || exec $sudo "$python" -IBc "$0"
@@ -94,7 +94,7 @@ $sudo $engine tag "$image" {PYTHON_IMAGE}
 """
 
 
-def call(
+def call[Request, Response](
     host: Host,
     operation: Operation[Request, Response],
     request: Request,
@@ -158,7 +158,7 @@ def command(host: Host) -> list[str]:
     return [*words, host.address if host.user is None else f"{host.user}@{host.address}"]
 
 
-def _encode(operation: Operation[Request, Response], request: Request) -> bytes:
+def _encode[Request, Response](operation: Operation[Request, Response], request: Request) -> bytes:
     program = bundle.program(operation.program)
     line = json.dumps({"operation": operation.name, **cast("dict[str, Any]", request)})
     return f"{len(program)}\n".encode() + program + line.encode() + b"\n"
@@ -195,7 +195,7 @@ def _load_python_image(host: Host, machine: str) -> None:
     if code != 0:
         reason = " / ".join(errors[-5:])
         if code == _WRONG_IMAGE:
-            reason = f"the image has no Python 3.11 or newer for {machine}: {reason}"
+            reason = f"the image has no Python 3.15 or newer for {machine}: {reason}"
         raise SubstrateError(f"{_title(host)}: cannot load {archive} on the host: {reason}")
 
 
@@ -312,7 +312,7 @@ def _parse_response(host: Host, code: int, out: bytes, lines: list[str]) -> dict
     last = out.splitlines()[-1:]
     try:
         response = dict(json.loads(last[0]))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         reason = " / ".join(lines[-5:]) or f"exit code {code}"
         if "sudo:" in reason:
             reason += ". Allow the user to run sudo without a password, or log in as root."
@@ -323,19 +323,17 @@ def _parse_response(host: Host, code: int, out: bytes, lines: list[str]) -> dict
 
 
 def _missing_runtime_message(runtime: str | None) -> str:
-    python = (
-        "apt install python3.11, or dnf install python3.11. Neither replaces the system's python3"
-    )
+    python = "as python3.15 in /usr/bin or /usr/local/bin"
     if runtime == "python":
-        return f"the host has no Python 3.11 or newer. Install it ({python})."
+        return f"the host has no Python 3.15 or newer. Install it {python}."
     if runtime is not None:
         return (
             f"the host's `runtime` is {runtime}, which is not installed. Install {runtime} on "
             "the host."
         )
     return (
-        "the host has neither Python 3.11 or newer nor podman or Docker. Install Python "
-        f"({python}) or podman (apt install podman, or dnf install podman)."
+        "the host has neither Python 3.15 or newer nor podman or Docker. Install Python "
+        f"{python}, or install podman (apt install podman, or dnf install podman)."
     )
 
 

@@ -24,7 +24,7 @@ IMAGE = "RUCKET_PYTHON_IMAGE"
 The value is an image name, or a file from `docker save` or `podman save`.
 """
 
-_DEFAULT = "python:3.11-slim"
+_DEFAULT = "python:3.15-slim"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _LOCK = threading.Lock()  # Several hosts may request the image concurrently.
 
@@ -47,7 +47,7 @@ def image_archive(machine: str) -> Path:
             return _save_image(name, architecture)
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
-            f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
+            f"hosts without Python 3.15 need the image {name}, which cannot be pulled on this "
             f"machine: {error}\n  To supply the image as a file:\n  1. On another machine, run: "
             f"docker pull --platform linux/{architecture} {name}\n  2. Export the image: docker "
             f"save -o python.tar {name}\n  3. Copy python.tar to this machine, and run: "

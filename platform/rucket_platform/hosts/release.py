@@ -2,7 +2,7 @@
 
     ~/.cache/rucket/releases/
     ├── dependencies-<digest>/    cached until the lock file changes
-    └── <release>/cp311-x86_64.tar.gz
+    └── <release>/cp315-x86_64.tar.gz
         bin/rucket{,-front,-canary}     launchers, to which the host adds a shebang line
         app/, site/                     these programs and their dependencies
 

@@ -21,7 +21,7 @@ from rucket_platform.invocation import command
 from rucket_platform.resources import checkout
 from rucket_platform.tools.progress import Progress
 
-_DEFAULT_BASE = "python:3.11-slim"
+_DEFAULT_BASE = "python:3.15-slim"
 _DEFAULT_TAG = "rucket:latest"
 _MEBIBYTE = 1024 * 1024
 
@@ -72,7 +72,7 @@ def _revision() -> str:
     git = ["git", "-C", str(repository), "describe", "--always", "--dirty", "--abbrev=40"]
     try:
         result = subprocess.run(git, capture_output=True, text=True, timeout=30, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return result.stdout.strip() if result.returncode == 0 else ""
 
@@ -86,7 +86,7 @@ def _local_architecture() -> str:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=command("image"), description=__doc__)
     parser.add_argument(
-        "--base", default=_DEFAULT_BASE, help="base image, which must include Python 3.11"
+        "--base", default=_DEFAULT_BASE, help="base image, which must include Python 3.15"
     )
     parser.add_argument("--tag", default=_DEFAULT_TAG, help="name of the image")
     parser.add_argument("--arch", default=_local_architecture(), choices=sorted(ARCHITECTURES))

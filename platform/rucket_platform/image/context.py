@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-PYTHON_VERSION = (3, 11)
+PYTHON_VERSION = (3, 15)
 """The base image's Python version, which determines the compatible wheels and bytecode."""
 
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields
 from inspect import get_annotations
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 
@@ -14,10 +14,8 @@ from rucket_platform.provider.schema.provider_schema import PACKAGE
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-Args = TypeVar("Args")
 
-
-class _Resource(pulumi.CustomResource, Generic[Args]):
+class _Resource[Args](pulumi.CustomResource):
     """A resource. The fields of `args` are the inputs, and class annotations are the outputs."""
 
     def __init__(self, name: str, args: Args, opts: pulumi.ResourceOptions) -> None:

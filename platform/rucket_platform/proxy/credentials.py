@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import OrderedDict
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ServerUnreachable, TargetError
 from rucket_platform.proxy.signatures import SigningKeys
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from rucket_platform.targets.aws_configuration import AwsConfiguration
     from rucket_platform.targets.target import Account
 
-_Value = TypeVar("_Value")
 
 _KEY_COUNT_MAX = 100
 _SEARCH_INTERVAL_S = 10.0
@@ -96,7 +95,7 @@ class RefreshingCredentials:
         _remember(self._secrets, account.access_key_id, account.secret_access_key)
 
 
-def _remember(entries: OrderedDict[str, _Value], key: str, value: _Value) -> None:
+def _remember[Value](entries: OrderedDict[str, Value], key: str, value: Value) -> None:
     entries[key] = value
     entries.move_to_end(key)
     if len(entries) > _KEY_COUNT_MAX:

@@ -2,8 +2,8 @@
 
 from difflib import get_close_matches
 from enum import StrEnum
-from pathlib import Path
 from typing import Annotated
+lazy from pathlib import Path
 
 import msgspec
 from msgspec import Meta

@@ -126,7 +126,7 @@ class FaultProxy:
                 response = await exchange.respond()
             except ServerUnreachable as error:
                 response = _refusal("BadGateway", str(error))
-        except (Disconnect, ClientError, ConnectionError, web.RequestPayloadError):
+        except Disconnect, ClientError, ConnectionError, web.RequestPayloadError:
             if request.transport is not None:
                 request.transport.close()
             return web.Response()  # aiohttp discards the response on a closed connection.

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TypeAlias
 
-Cell: TypeAlias = str | int | float | None
+type Cell = str | int | float | None
 """A value in a table. None means "not measured"."""
 
 
@@ -108,7 +107,7 @@ class Chart:
     height_px: int = 320
 
 
-Block: TypeAlias = Text | Items | Facts | Table | Log | Chart
+type Block = Text | Items | Facts | Table | Log | Chart
 
 
 @dataclass(frozen=True, slots=True)

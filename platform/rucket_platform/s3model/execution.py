@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
 from itertools import count
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.retries import Cause, classify, may_have_applied
 from rucket_platform.s3model import guards, model, ways
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from rucket_platform.s3model.model.state import Bucket
     from rucket_platform.s3model.steps import Action, Program
 
-_Value = TypeVar("_Value")
 _WIDTH = 4
 _BATCH_SIZE = 128
 _AUDITED_BYTES_MAX = 256 * 1024
@@ -58,12 +57,12 @@ def settling_pauses_s(client: Client) -> list[float]:
     return [*(one for one in (2 * _PROPAGATION_S, 6 * _PROPAGATION_S) if one < limit_s), limit_s]
 
 
-def in_parallel(functions: Sequence[Callable[[], _Value]], width: int) -> list[_Value]:
+def in_parallel[Value](functions: Sequence[Callable[[], Value]], width: int) -> list[Value]:
     """Call functions in daemon threads, which a server that hangs cannot keep alive."""
     if len(functions) == 1:
         return [functions[0]()]
     # Futures would wake the caller after every function, which costs a thread switch each time.
-    values: dict[int, _Value] = {}
+    values: dict[int, Value] = {}
     errors: dict[int, Exception] = {}
     pending = iter(list(enumerate(functions)))
 
@@ -177,7 +176,7 @@ class Execution:
                     self._perform(action.steps if isinstance(action, Together) else [action])
         except Stopped:
             self.is_intact, self.is_out_of_time = False, True
-        except (UnknownState, _Uncertain, _Unsupported):
+        except UnknownState, _Uncertain, _Unsupported:
             self.is_intact = False
         self.finished_s = time.monotonic()
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.s3model.model.content import Content, checksum_of
 
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from rucket_platform.s3model.model.state import Bucket, Upload, Version
 
-_Item = TypeVar("_Item")
 WRONG_ETAG = f'"{"0" * 32}"'
 _KEY_PARAMETERS = ("Prefix", "Marker", "StartAfter", "KeyMarker")
 _LISTINGS = ("ListObjects", "ListObjectsV2", "ListObjectVersions", "ListMultipartUploads")
@@ -104,7 +103,7 @@ class Audit:
     """Reads everything that the program has written, overwritten or deleted."""
 
 
-Action: TypeAlias = Step | Together | Pause | Audit
+type Action = Step | Together | Pause | Audit
 
 
 class Needs(Enum):
@@ -210,7 +209,7 @@ def resolve(value: Any, scope: Scope) -> Any:
     return [resolve(one, scope) for one in value] if isinstance(value, list) else value
 
 
-def _nth(items: Sequence[_Item], index: int) -> _Item:
+def _nth[Item](items: Sequence[Item], index: int) -> Item:
     if not -len(items) <= index < len(items):
         raise Unresolved
     return items[index]
@@ -238,7 +237,7 @@ def _upload(scope: Scope, key: str, index: int) -> Upload:
     return _nth([upload for upload in scope.bucket.uploads if upload.key == key], index)
 
 
-def _known(value: _Item | None) -> _Item:
+def _known[Item](value: Item | None) -> Item:
     if not value:
         raise Unresolved
     return value

@@ -54,6 +54,8 @@ from rucket_platform.topology.model import USER_LIMITS
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
+    from pydantic import BaseModel
+
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
 _TABLE_SETTINGS = (("auth", "issuers"), ("replication", "targets"))
@@ -154,7 +156,7 @@ def _hosts(stack: declared.Stack) -> tuple[Host, ...]:
     if stack.substrate != "hosts" and stack.hosts:
         raise TopologyError("hosts", "this field requires `substrate: hosts`")
     return tuple(
-        Host(**dict(host, address=host.name if host.address is None else host.address))
+        Host(**_fields(host, address=host.name if host.address is None else host.address))
         for host in stack.hosts
     )
 
@@ -192,7 +194,7 @@ def _pem(text: str | None, path: str) -> str | None:
 
 
 def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
-    return Monitoring(**dict(monitoring, alertmanagers=tuple(monitoring.alertmanagers)))
+    return Monitoring(**_fields(monitoring, alertmanagers=tuple(monitoring.alertmanagers)))
 
 
 def _region(
@@ -291,7 +293,7 @@ def _node(node: declared.Node, path: str) -> Node:
 
 
 def _device(device: declared.Device) -> Device:
-    return Device(**dict(device, storage_classes=tuple(device.storage_classes)))
+    return Device(**_fields(device, storage_classes=tuple(device.storage_classes)))
 
 
 def _notification_targets(region: declared.Region, shared: Settings) -> list[str]:
@@ -343,9 +345,13 @@ def _user(declaration: Declaration[declared.User]) -> User:
             with checking(f"{path}.{name}"):
                 limits[name] = read_limit(name, value)
     return User(
-        **dict(user, policy=inline, policies=policies, regions=tuple(user.regions), **limits),
+        **_fields(user, policy=inline, policies=policies, regions=tuple(user.regions), **limits),
         is_top_level=declaration.is_top_level,
     )
+
+
+def _fields(model: BaseModel, /, **replacements: object) -> dict[str, Any]:
+    return dict(model, **replacements)
 
 
 def _inline(policy: Mapping[str, Any] | None, path: str) -> dict[str, Any] | None:
@@ -364,7 +370,7 @@ def _group(group: declared.Group, path: str) -> Group:
 def _role(role: declared.Role, path: str) -> Role:
     trust = read_trust_policy(role.trust_policy, f"{path}.trust_policy")
     inline = _inline(role.policy, path)
-    return Role(**dict(role, trust_policy=trust, policy=inline, policies=tuple(role.policies)))
+    return Role(**_fields(role, trust_policy=trust, policy=inline, policies=tuple(role.policies)))
 
 
 def _oidc_provider(provider: declared.OidcProvider) -> OidcProvider:

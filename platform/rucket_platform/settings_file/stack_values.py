@@ -5,7 +5,7 @@ integer, because Pulumi passes every number in a stack file as a float.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator, PlainValidator, Strict, WithJsonSchema
 from pydantic_core import PydanticCustomError
@@ -50,17 +50,17 @@ def _setting(value: object) -> object:
     )
 
 
-Text: TypeAlias = Annotated[str, Strict()]
-Flag: TypeAlias = Annotated[bool, Strict()]
-Number: TypeAlias = Annotated[float, Strict()]
-Integer: TypeAlias = Annotated[int, Strict(), BeforeValidator(_int_if_whole)]
-Secret: TypeAlias = Annotated[Text, WithJsonSchema({"anyOf": [_STRING, ENCRYPTED]})]
+Text = Annotated[str, Strict()]
+Flag = Annotated[bool, Strict()]
+Number = Annotated[float, Strict()]
+Integer = Annotated[int, Strict(), BeforeValidator(_int_if_whole)]
+Secret = Annotated[Text, WithJsonSchema({"anyOf": [_STRING, ENCRYPTED]})]
 # Released stack files may have any empty value, such as "" or {}, in place of an empty list.
-Texts: TypeAlias = Annotated[Sequence[Text], BeforeValidator(lambda value: value or ())]
-Document: TypeAlias = Annotated[Mapping[str, Any], BeforeValidator(_string_keys)]
-Tags: TypeAlias = Annotated[Mapping[str, Text], BeforeValidator(_string_keys)]
+Texts = Annotated[Sequence[Text], BeforeValidator(lambda value: value or ())]
+Document = Annotated[Mapping[str, Any], BeforeValidator(_string_keys)]
+Tags = Annotated[Mapping[str, Text], BeforeValidator(_string_keys)]
 
-_Setting: TypeAlias = Annotated[
+_Setting = Annotated[
     str | int | float | bool | list[str] | list[dict[str, Any]],
     PlainValidator(_setting),
     WithJsonSchema(
@@ -74,7 +74,7 @@ _Setting: TypeAlias = Annotated[
         }
     ),
 ]
-Settings: TypeAlias = Annotated[
+Settings = Annotated[
     Mapping[str, Annotated[Mapping[str, _Setting], BeforeValidator(_string_keys)]],
     BeforeValidator(_string_keys),
 ]

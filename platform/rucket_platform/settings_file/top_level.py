@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file import stack_models as declared
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology import Topology
 
-_Entry = TypeVar("_Entry", declared.Bucket, declared.User)
 
 _TOP_LEVEL_FIELDS = ("regions", "direction", "key_version")
 _ENTRY_PATH = re.compile(r"regions\[(\d+)\]\.(buckets|users)\[(\d+)\](.*)", re.DOTALL)
@@ -28,7 +27,7 @@ _MISSING_REFERENCE = re.compile(r"is not declared in (this )?region")
 
 
 @dataclass(frozen=True, slots=True)
-class Declaration(Generic[_Entry]):
+class Declaration[Entry: (declared.Bucket, declared.User)]:
     """A bucket or user in the form in which a region declares it.
 
     Attributes:
@@ -36,7 +35,7 @@ class Declaration(Generic[_Entry]):
         region: The name of the region that manages the bucket or user.
     """
 
-    entry: _Entry
+    entry: Entry
     path: str
     region: str
     is_top_level: bool = False
@@ -155,8 +154,8 @@ def _check_list(listed: Sequence[str], names: Sequence[str], path: str) -> None:
             raise TopologyError(path, f"this field lists {name!r} twice. Remove the duplicate.")
 
 
-def _require_one_declaration(
-    entry: _Entry, path: str, others: Sequence[Declaration[_Entry]], regions: Sequence[str]
+def _require_one_declaration[Entry: (declared.Bucket, declared.User)](
+    entry: Entry, path: str, others: Sequence[Declaration[Entry]], regions: Sequence[str]
 ) -> None:
     for other in others:
         if other.entry.name == entry.name and other.region in regions:

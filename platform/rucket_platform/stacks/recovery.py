@@ -47,7 +47,7 @@ def locks(workspace: Workspace) -> list[Lock]:
             found.append(
                 Lock(path, int(body["pid"]), str(body["hostname"]), str(body["timestamp"]))
             )
-        except (FileNotFoundError, ValueError, KeyError):
+        except FileNotFoundError, ValueError, KeyError:
             # The lock was just released or only partly written. Treat its holder as dead.
             found.append(Lock(path, 0, socket.gethostname(), "an unknown time"))
     return [lock for lock in found if lock.path.exists()]

@@ -116,7 +116,7 @@ def _query_region(region: RegionOutputs) -> RegionReport:
     endpoint = first_ready_endpoint(region.endpoints)
     try:
         status = admin_of(region, endpoint).geo_status()
-    except (AdminApiError, ServerUnreachable):
+    except AdminApiError, ServerUnreachable:
         status = None
     return RegionReport(region.name, endpoint, status)
 

@@ -47,5 +47,5 @@ def _declared_image(stack_file: Path) -> str | None:
         return None
     try:
         return str(yaml.safe_load(read_text(stack_file))["config"]["rucket:topology"]["image"])
-    except (yaml.YAMLError, KeyError, TypeError):
+    except yaml.YAMLError, KeyError, TypeError:
         return None

@@ -72,7 +72,7 @@ def remove_salt(text: str, state_salt: str | None) -> str:
 def _state_salt(workspace: Workspace) -> str | None:
     try:
         checkpoint = json.loads(workspace.checkpoint.read_text(encoding="utf-8"))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
     latest = checkpoint.get("checkpoint", {}).get("latest") or {}
     providers = latest.get("secrets_providers") or {}

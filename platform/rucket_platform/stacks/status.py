@@ -251,7 +251,7 @@ def _roles(members: Iterable[tuple[Mapping[str, Any], NodeView]]) -> dict[str, s
         )
         try:
             return {member.name: _role(member) for member in AdminClient(connection).members()}
-        except (AdminApiError, ServerUnreachable):
+        except AdminApiError, ServerUnreachable:
             continue
     return {}
 
@@ -280,7 +280,7 @@ def _disk_use_bytes(directory: Path) -> int:
         try:
             # Count allocated blocks, to measure preallocated segments and sparse files correctly.
             total += path.lstat().st_blocks * 512
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             continue
     return total
 

@@ -95,5 +95,5 @@ def _region_errors(region: RegionOutputs) -> Iterator[None]:
 def _is_finalized(region: RegionOutputs) -> bool:
     try:
         return admin_of(region).is_upgrade_finalized()
-    except (AdminApiError, ServerUnreachable):
+    except AdminApiError, ServerUnreachable:
         return True

@@ -136,7 +136,7 @@ class _Cluster:
         for admin in filter(None, map(self._peers.admin, self.ready)):
             try:
                 return admin.backlogs()
-            except (AdminApiError, ServerUnreachable):
+            except AdminApiError, ServerUnreachable:
                 continue
         return {}
 

@@ -65,7 +65,7 @@ class ContainerFiles:
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))
-        except (FileNotFoundError, json.JSONDecodeError):
+        except FileNotFoundError, json.JSONDecodeError:
             return None
         if body.get("format_version") != _FORMAT_VERSION:
             raise SubstrateError(

@@ -110,7 +110,7 @@ def is_device_of(device: Path, data_dir: Path) -> bool:
     try:
         owner = json.loads((device / _DEVICE_IDENTITY).read_bytes())["content"]["node_id"]
         return bool(owner == json.loads((data_dir / _IDENTITY).read_bytes())["node_id"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return False
 
 
@@ -118,7 +118,7 @@ def store_of(disk: Path) -> str | None:
     """Return the ID of the store with parity that a disk belongs to, if the disk is readable."""
     try:
         return str(json.loads((disk / _MACHINE_IDENTITY).read_bytes())["disk"]["store"]["store_id"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -273,7 +273,7 @@ class _DiskChange:
     def _require_forgotten(self, lost: Sequence[str]) -> None:
         try:
             known = {posixpath.normpath(entry.path) for entry in _devices(self._plan, self._peers)}
-        except (AdminApiError, ServerUnreachable):
+        except AdminApiError, ServerUnreachable:
             known = set(lost)
         for path in known.intersection(lost):
             raise self._refusal(

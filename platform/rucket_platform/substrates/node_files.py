@@ -128,7 +128,7 @@ class NodeFiles:
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))
-        except (FileNotFoundError, json.JSONDecodeError):
+        except FileNotFoundError, json.JSONDecodeError:
             return None
         if body.get("format_version") != _FORMAT_VERSION:
             raise SubstrateError(
@@ -213,7 +213,7 @@ class NodeFiles:
         try:
             tables = self.read_settings()["storage"]["devices"]
             devices = [self.directory / table["path"] for table in tables]
-        except (KeyError, TypeError):  # There are no devices, or a manual edit has broken the list.
+        except KeyError, TypeError:  # There are no devices, or a manual edit has broken the list.
             return
         for device in devices:
             if device in (data_dir, data_dir / "blobs"):

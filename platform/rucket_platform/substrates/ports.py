@@ -123,6 +123,6 @@ def _describe(pid: int | None) -> str:
         return "a process of another user"
     try:
         command = " ".join(psutil.Process(pid).cmdline())
-    except (psutil.NoSuchProcess, psutil.AccessDenied):
+    except psutil.NoSuchProcess, psutil.AccessDenied:
         return f"process {pid}"
     return f"process {pid} ({command[:120]})"

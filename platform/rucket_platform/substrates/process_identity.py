@@ -70,6 +70,6 @@ def find_by_arguments(
                 and (directory is None or process.cwd() == str(directory.resolve()))
             ):
                 found.append(ProcessIdentity(process.pid, process.create_time()))
-        except (psutil.NoSuchProcess, psutil.AccessDenied):
+        except psutil.NoSuchProcess, psutil.AccessDenied:
             continue
     return min(found, key=lambda identity: (identity.started_at, identity.pid), default=None)

@@ -223,14 +223,14 @@ def _configured_data_dir(directory: str) -> str | None:
         text = Path(directory, "rucket.toml").read_text(encoding="utf-8")
         data_dir = configured_data_dir(tomllib.loads(text))
         return None if data_dir is None else str(data_dir)
-    except (FileNotFoundError, ValueError, AttributeError, TypeError):
+    except FileNotFoundError, ValueError, AttributeError, TypeError:
         return None
 
 
 def _read(path: Path) -> dict[str, Any]:
     try:
         return dict(json.loads(path.read_bytes()))
-    except (FileNotFoundError, ValueError, TypeError):
+    except FileNotFoundError, ValueError, TypeError:
         return {}
 
 

@@ -65,7 +65,7 @@ def creating_bucket(connection: Connection, bucket: str, progress: Progress) -> 
         if not is_refused or response.get("RetryAttempts"):
             remove_bucket(connection, bucket, progress)
         raise
-    except (BotoCoreError, KeyboardInterrupt):
+    except BotoCoreError, KeyboardInterrupt:
         remove_bucket(connection, bucket, progress)
         raise
 

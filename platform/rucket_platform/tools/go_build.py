@@ -50,7 +50,7 @@ _QUICK_BUILD_FLAGS = (
 # Go compiles only stale packages. The others are in its build cache.
 _STALE_PACKAGES_TEMPLATE = "{{if .Stale}}stale {{.ImportPath}} {{.Dir}}{{end}}"
 _ERROR_LINES = 15
-_INSTALL_GO = "building {what} needs Go 1.25 or newer: install it (https://go.dev/dl)"
+_INSTALL_GO = "building {what} needs Go 1.27 or newer: install it (https://go.dev/dl)"
 _OR_PULUMI = ", or put a current Pulumi on PATH (https://www.pulumi.com/docs/install)"
 
 

@@ -6,14 +6,14 @@ import ipaddress
 import posixpath
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket_platform.topology.iam_model import Group, OidcProvider, Policy, Role
 
-SettingValue: TypeAlias = str | int | float | bool | list[str] | list[dict[str, Any]]
+type SettingValue = str | int | float | bool | list[str] | list[dict[str, Any]]
 """A value in the server's `rucket.toml`."""
 
 _STRONG_SECRET_LENGTH_MIN = 8

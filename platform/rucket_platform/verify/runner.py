@@ -13,7 +13,7 @@ from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
@@ -27,7 +27,6 @@ from rucket_platform.verify.results import Area, Check, CheckEnded, Evidence, Re
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-_Value = TypeVar("_Value")
 _POLL_INTERVAL_S, _POLL_INTERVAL_S_MAX = 0.1, 0.5
 # These checks use clients whose timeouts cannot tell a pause of this process from a slow store.
 _REPEATED_AREAS = frozenset(
@@ -43,9 +42,9 @@ _STATUSES = {
 }
 
 
-def in_background(function: Callable[[], _Value]) -> Future[_Value]:
+def in_background[Value](function: Callable[[], Value]) -> Future[Value]:
     """Call a function in a thread that does not keep the process from exiting."""
-    future: Future[_Value] = Future()
+    future: Future[Value] = Future()
 
     def call() -> None:
         try:
@@ -162,7 +161,7 @@ class Runner:
             evidence = self._unfinished(check, started_s.get(check), is_interrupted=is_interrupted)
             self.results.append(finished.get(check) or result(check, evidence))
 
-    def retry(self, attempt: Callable[[], _Value], timeout_s: float) -> _Value:
+    def retry[Value](self, attempt: Callable[[], Value], timeout_s: float) -> Value:
         """Repeat an attempt until it no longer raises `CheckEnded`, or raise its last error.
 
         The timeout is running time. In a phase without a deadline, it starts when the other checks

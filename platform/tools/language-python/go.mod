@@ -1,6 +1,6 @@
 module rucket.dev/tools/language-python
 
-go 1.25
+go 1.27
 
 tool github.com/pulumi/pulumi/sdk/v3/python/cmd/pulumi-language-python
 

@@ -1,6 +1,6 @@
 module rucket.dev/tools/language-yaml
 
-go 1.25
+go 1.27
 
 tool github.com/pulumi/pulumi-yaml/cmd/pulumi-language-yaml
 

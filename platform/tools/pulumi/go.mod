@@ -1,6 +1,6 @@
 module rucket.dev/tools/pulumi
 
-go 1.25.11
+go 1.27
 
 tool github.com/pulumi/pulumi/pkg/v3/cmd/pulumi
 

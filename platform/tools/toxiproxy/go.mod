@@ -1,6 +1,6 @@
 module rucket.dev/tools/toxiproxy
 
-go 1.24
+go 1.27
 
 tool github.com/Shopify/toxiproxy/v2/cmd/server
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import typer
 
@@ -24,7 +24,7 @@ replication = command_group(
     "replication", "Show the status of bucket replication, or retry rejected objects."
 )
 
-BucketArgument: TypeAlias = Annotated[
+BucketArgument = Annotated[
     str, typer.Argument(metavar="BUCKET", help="A bucket with replication rules.")
 ]
 

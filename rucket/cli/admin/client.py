@@ -10,7 +10,7 @@ import re
 import ssl
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 from urllib.error import HTTPError, URLError
 from urllib.parse import SplitResult, quote, urlencode
 from urllib.request import (
@@ -22,8 +22,6 @@ from urllib.request import (
     build_opener,
     getproxies,
 )
-
-from typing_extensions import override
 
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.clients.client_tls import create_client_context

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -45,7 +45,7 @@ _RATES: Final = {
     "write_bytes_per_s": "WRITTEN BYTES/S",
 }
 
-AccountArgument: TypeAlias = Annotated[
+AccountArgument = Annotated[
     str, typer.Argument(metavar="ACCOUNT", help="Name or ID of the account.")
 ]
 

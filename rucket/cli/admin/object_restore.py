@@ -93,7 +93,7 @@ def restore(
             report, _ = _collect(
                 prefix_steps(client, "POST", place, query, token), "Restoring", total
             )
-        except (OperatingError, KeyboardInterrupt):
+        except OperatingError, KeyboardInterrupt:
             typer.echo(f"The restore is incomplete. Run it again with --to {time}", err=True)
             raise
         summary = "Reverted {}, undeleted {} and deleted {}.".format(*map(report.get, _CHANGES))

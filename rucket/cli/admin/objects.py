@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -40,7 +40,7 @@ app = command_group(
 )
 app.command()(restore)
 
-VersionsOption: TypeAlias = Annotated[
+VersionsOption = Annotated[
     bool, typer.Option("--all-versions", help="Include noncurrent versions and delete markers.")
 ]
 

@@ -7,7 +7,7 @@ import json
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -31,16 +31,16 @@ class Format(enum.StrEnum):
     JSON = "json"
 
 
-Column: TypeAlias = "str | Callable[[dict[str, Any]], object]"
+type Column = str | Callable[[dict[str, Any]], object]
 
-UserArgument: TypeAlias = Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")]
-AccessKeyIdOption: TypeAlias = Annotated[
+UserArgument = Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")]
+AccessKeyIdOption = Annotated[
     str | None,
     typer.Option(
         "--access-key-id", metavar="ID", help="ID of the new access key.  [default: generated]"
     ),
 ]
-SecretOption: TypeAlias = Annotated[
+SecretOption = Annotated[
     bool,
     typer.Option(
         "--secret-from-stdin", help="Read the secret from the first line of standard input."

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -16,7 +16,7 @@ app = command_group(
     "Check whether a request would be allowed, and show which policy or ACL decides the result.",
 )
 
-PolicyOption: TypeAlias = Annotated[
+PolicyOption = Annotated[
     Path | None,
     typer.Option(
         metavar="FILE", help="Test this bucket policy instead of the bucket's current policy."

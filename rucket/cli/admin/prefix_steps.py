@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from rucket.cli.admin.client import AdminClient
 
-BucketPrefixArgument: TypeAlias = Annotated[
+BucketPrefixArgument = Annotated[
     str, typer.Argument(metavar="BUCKET[/PREFIX]", help="A bucket, or a prefix in a bucket.")
 ]
 

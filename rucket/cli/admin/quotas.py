@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -24,10 +24,8 @@ app = command_group("quota", "Limit a bucket's size and object count.")
 
 _NO_LIMIT: Final = "none"
 
-BucketArgument: TypeAlias = Annotated[
-    str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")
-]
-SizeOption: TypeAlias = Annotated[
+BucketArgument = Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")]
+SizeOption = Annotated[
     str | None,
     typer.Option(
         "--size",
@@ -35,7 +33,7 @@ SizeOption: TypeAlias = Annotated[
         help="Maximum size, such as 500GiB. Use 'none' to remove the limit.",
     ),
 ]
-ObjectsOption: TypeAlias = Annotated[
+ObjectsOption = Annotated[
     str | None,
     typer.Option(
         "--objects", metavar="N", help="Maximum number of objects. Use 'none' to remove the limit."

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 import typer
 
@@ -35,8 +35,8 @@ app = command_group(
 
 _PATH = "service-keys"
 
-_Key: TypeAlias = Annotated[str, typer.Argument(metavar="ACCESS_KEY_ID", help="ID of the key.")]
-_User: TypeAlias = Annotated[
+_Key = Annotated[str, typer.Argument(metavar="ACCESS_KEY_ID", help="ID of the key.")]
+_User = Annotated[
     str | None,
     typer.Option(
         "--user",
@@ -44,11 +44,9 @@ _User: TypeAlias = Annotated[
         help="User who owns the key. Specify an IAM user as ACCOUNT_ID/NAME.  [default: you]",
     ),
 ]
-_Name: TypeAlias = Annotated[str | None, typer.Option("--name", help="Name of the key.")]
-_Description: TypeAlias = Annotated[
-    str | None, typer.Option("--description", help="Purpose of the key.")
-]
-_Policy: TypeAlias = Annotated[
+_Name = Annotated[str | None, typer.Option("--name", help="Name of the key.")]
+_Description = Annotated[str | None, typer.Option("--description", help="Purpose of the key.")]
+_Policy = Annotated[
     Path | None,
     typer.Option(
         "--policy",
@@ -56,7 +54,7 @@ _Policy: TypeAlias = Annotated[
         help="JSON policy that limits the key to a subset of its owner's permissions.",
     ),
 ]
-_Expires: TypeAlias = Annotated[
+_Expires = Annotated[
     str | None,
     typer.Option(
         "--expires",

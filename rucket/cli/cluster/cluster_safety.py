@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -22,7 +22,7 @@ SAFE_TO_DESTROY_EPILOG: Final = """\b
   rucket cluster safe-to-destroy node-2:1
 """
 
-NodesArgument: TypeAlias = Annotated[
+NodesArgument = Annotated[
     list[str],
     typer.Argument(
         metavar="NODE[:DEVICE]...",

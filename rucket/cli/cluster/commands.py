@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from pathlib import Path  # noqa: TC003 -- typer reads annotations
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -85,8 +85,8 @@ _UNKNOWN: Final = "unknown"
 _BACKLOG: Final = ("missing", "bytes", "surplus", "unseen")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 60 * 60, "d": 24 * 60 * 60}
 
-NodeArgument: TypeAlias = Annotated[str, typer.Argument(metavar="NAME", help="The node's name.")]
-DryRunOption: TypeAlias = Annotated[
+NodeArgument = Annotated[str, typer.Argument(metavar="NAME", help="The node's name.")]
+DryRunOption = Annotated[
     bool,
     typer.Option("--dry-run", help="Show how much data would move, without changing anything."),
 ]

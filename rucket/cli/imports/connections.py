@@ -8,7 +8,7 @@ import os
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.request import getproxies
 
 import typer
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from rucket.cli.admin.options import ConnectionOptions
     from rucket.wire.sigv4.signer import SigningCredentials
 
-T = TypeVar("T")
 
 _TIMEOUT_S: Final = 60.0
 _CONNECTING_THREADS: Final = 8
@@ -116,7 +115,7 @@ class SourceEndpoint:
         return source
 
 
-def with_rucket(
+def with_rucket[T](
     common: ConnectionOptions, work: Callable[[S3Connection, ExitStack], Awaitable[T]]
 ) -> T:
     """Runs `work` with a connection to Rucket. The stack closes further connections."""

@@ -62,7 +62,7 @@ def time_of(hlc: int) -> str:
     """Formats the physical part of an HLC timestamp as RFC 3339. Empty if it is out of range."""
     try:
         timestamp = datetime.fromtimestamp(HlcTimestamp(hlc).physical_ms / _MS_PER_S, UTC)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return ""
     return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 

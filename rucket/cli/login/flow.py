@@ -226,6 +226,6 @@ def _printable(value: object) -> str:
 def _session_name(id_token: str) -> str:
     try:
         claims = json.loads(base64.urlsafe_b64decode(id_token.split(".")[1] + "=="))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         claims = None  # The server explains what is wrong with the token.
     return session_name_of(claims if isinstance(claims, dict) else {})

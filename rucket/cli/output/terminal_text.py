@@ -72,7 +72,7 @@ def _flush_quietly(stream: TextIO | None) -> None:
         descriptor = os.open(os.devnull, os.O_WRONLY)
         os.dup2(descriptor, stream.fileno())
         os.close(descriptor)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # Python reports these errors when it exits.
 
 

@@ -9,9 +9,7 @@ import logging
 from collections import deque
 from contextlib import ExitStack, closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
@@ -49,7 +47,7 @@ _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 _DISK_ERRORS: Final = (DeviceError, StorageFullError)
 
-_Chunks: TypeAlias = "Generator[tuple[Sequence[Buffer], int], None, None]"
+type _Chunks = "Generator[tuple[Sequence[Buffer], int]]"
 """The next chunk of each file, and the number of bytes that were fetched but not yet charged."""
 
 _logger = logging.getLogger(__name__)

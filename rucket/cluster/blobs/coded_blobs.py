@@ -249,7 +249,7 @@ def _find_on_peers(
             if offset or len(header) != HEADER_SIZE_BYTES:
                 header = peer.read(blob_id, offset, HEADER_SIZE_BYTES)
             size_bytes = coder.blob_size_bytes(fragment_size_bytes, header)
-        except (CorruptionError, FileNotFoundError):
+        except CorruptionError, FileNotFoundError:
             continue
         except DeviceError:
             unresponsive.append(peer.name)

@@ -11,9 +11,7 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket import blob_deletion
 from rucket.cluster.blobs.write_quorum import SlotQuorum, WriteQuorum

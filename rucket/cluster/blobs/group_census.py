@@ -12,9 +12,7 @@ blob. A confirmation has only one fragment number, so it does not cover blobs wi
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.cluster.blobs.census import stored_fragment_number, take_census
 from rucket.cluster.blobs.group_references import (

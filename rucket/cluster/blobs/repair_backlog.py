@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 from itertools import chain
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.cluster.blobs.census import REPLICA, full_spare_count, required_count, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_build

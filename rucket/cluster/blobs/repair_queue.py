@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.algorithms.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class RepairQueue(WorkQueue):
@@ -30,7 +26,7 @@ class RepairQueue(WorkQueue):
             yield 0 if self.is_shared else self.advance()
         self.raise_error()
 
-    def map(self, work: Callable[[K], V], keys: Sequence[K]) -> Generator[int, None, list[V]]:
+    def map[K, V](self, work: Callable[[K], V], keys: Sequence[K]) -> Generator[int, None, list[V]]:
         """Calls a thread-safe function for each key through the queue, and returns the results."""
         results: dict[K, V] = {}
 

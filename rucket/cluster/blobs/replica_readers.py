@@ -99,7 +99,7 @@ class ReplicatedReader:
         """See `BlobReader.read_cached`."""
         try:
             return self._reader.read_cached(offset, size_bytes)
-        except (CorruptionError, DeviceError):
+        except CorruptionError, DeviceError:
             return None  # `read` fails over or raises the error.
 
     def close(self) -> None:

@@ -22,9 +22,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket import blob_deletion
 from rucket.cluster.blobs.coded_blobs import open_coded

@@ -16,14 +16,13 @@ import _socket
 import logging
 import socket
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 
 import pysyncobj.syncobj
 from pysyncobj import SyncObj, SyncObjConf
 from pysyncobj.journal import Journal as EngineJournal
 from pysyncobj.node import Node
 from pysyncobj.version import VERSION
-from typing_extensions import override
 
 from rucket.cluster.consensus.entries import MEMBERSHIP_CHANGE
 from rucket.model.errors import OperatingError

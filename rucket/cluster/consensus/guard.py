@@ -14,11 +14,10 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, override
 
 from msgspec.structs import replace
 from pysyncobj.transport import Transport
-from typing_extensions import override
 
 from rucket.cluster.consensus.engine import Peer, is_leader, leader_of
 from rucket.cluster.consensus.leases import Leases

@@ -9,9 +9,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, override
 
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder, Profile, coder_for
 from rucket.model.errors import (
@@ -72,7 +70,7 @@ class OpenFragment(NamedTuple):
         size_bytes = min(size_bytes, self.reader.size_bytes - offset)
         try:
             data = self.reader.read_cached(offset, size_bytes) if size_bytes > 0 else b""
-        except (OperatingError, OSError):
+        except OperatingError, OSError:
             return None
         return None if data is None else self._label(offset, data)
 
@@ -257,5 +255,5 @@ class OpenFragments(FragmentSource):
         while True:
             try:
                 return await self._tasks.run_cacheable_on_device(device, reader.close)
-            except (DeviceHungError, OverloadedError):
+            except DeviceHungError, OverloadedError:
                 await self._tasks.sleep(OPEN_S_MAX)

@@ -12,9 +12,7 @@ from __future__ import annotations
 
 import posixpath
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.model.errors import CorruptionError

@@ -13,9 +13,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob

@@ -8,9 +8,7 @@ has them can supply them, because all nodes store the same commands under the sa
 from __future__ import annotations
 
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
 from rucket.model.messages.replica_messages import LOG_SIZE_BYTES_MAX

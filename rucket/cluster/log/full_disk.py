@@ -6,7 +6,7 @@ In the meantime, this node does not acknowledge anything, and the other nodes co
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import StorageFullError
 
@@ -15,14 +15,13 @@ if TYPE_CHECKING:
 
     from rucket.ports.tasks import Tasks
 
-T = TypeVar("T")
 
 _RETRY_S: Final = 0.5
 
 _logger = logging.getLogger(__name__)
 
 
-async def retry_while_disk_full(tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
+async def retry_while_disk_full[T](tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
     """Runs `write`, and retries for as long as the disk is full."""
     has_logged = False
     while True:

@@ -24,10 +24,9 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn, override
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from rucket.cluster.consensus.engine import Timing
 from rucket.cluster.consensus.messages import (

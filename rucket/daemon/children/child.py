@@ -13,7 +13,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import uvloop
 
@@ -40,11 +40,11 @@ the supervisor to stop it.
 """
 
 
-StopSignal: TypeAlias = asyncio.Event
+StopSignal = asyncio.Event
 """A signal that is set once to tell the process to stop."""
 
-NotifyReady: TypeAlias = Callable[[], None]
-ChildMain: TypeAlias = Callable[[Settings, RowVersions, StopSignal, NotifyReady], Awaitable[None]]
+type NotifyReady = Callable[[], None]
+type ChildMain = Callable[[Settings, RowVersions, StopSignal, NotifyReady], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)

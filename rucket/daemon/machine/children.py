@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import signal
 from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.config.tables.cluster import blob_address
 from rucket.daemon.children.child import notify_supervisor

@@ -9,12 +9,11 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 from prometheus_client.core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
-from typing_extensions import override
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -53,5 +52,5 @@ def _fetch(address: BindAddress) -> str:
             connection.request("GET", "/metrics")
             response = connection.getresponse()
             return response.read().decode() if response.status == 200 else ""  # noqa: PLR2004 -- OK
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return ""

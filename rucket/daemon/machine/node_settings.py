@@ -5,10 +5,9 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from pydantic import PrivateAttr
-from typing_extensions import override
 
 from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
 from rucket.cluster.placement import FragmentsPer

@@ -168,7 +168,7 @@ def is_recovered(disks: DiskSet) -> bool:
         if any(is_cluster_node(each, each.disk) for each in directories):
             return False
         return any(map(_command_count, directories))
-    except (OperatingError, OSError):
+    except OperatingError, OSError:
         return False
 
 

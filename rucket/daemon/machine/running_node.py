@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.node_settings import node_settings, plan_node
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.ports.machine import StrandedDevices
 
-T = TypeVar("T")
 
 _RESUME_COUNT_MAX: Final = 3
 _RESUME_PAUSE_S: Final = 5.0
@@ -45,7 +44,7 @@ _RESUME_PAUSE_S: Final = 5.0
 _log = get_logger(__name__)
 
 
-def run_on_any_node(settings: Settings, action: Callable[[Settings], T]) -> T:
+def run_on_any_node[T](settings: Settings, action: Callable[[Settings], T]) -> T:
     """Runs a resumable action through a running node, and resumes it after a disk has failed.
 
     See `with_running_node` for the settings and the errors.
@@ -58,7 +57,7 @@ def run_on_any_node(settings: Settings, action: Callable[[Settings], T]) -> T:
     for _ in range(_RESUME_COUNT_MAX):
         try:
             return action(with_running_node(current))
-        except (BackupTargetError, ConfigurationError, CorruptionError):
+        except BackupTargetError, ConfigurationError, CorruptionError:
             raise
         except (OperatingError, OSError) as error:
             disks = _survey(settings, paths)

@@ -17,9 +17,7 @@ import os
 from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.daemon.machine.children import Child, Node, serve_machine_metrics
 from rucket.daemon.machine.disk_view import DiskViews

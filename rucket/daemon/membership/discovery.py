@@ -18,10 +18,9 @@ from __future__ import annotations
 import socket
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn, override
 
 from pydantic import PrivateAttr, ValidationError
-from typing_extensions import override
 
 from rucket.config.tables.cluster import (
     NODE_COUNT_MAX,

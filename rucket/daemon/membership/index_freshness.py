@@ -50,6 +50,6 @@ class IndexFreshness:
                 await tasks.within(WAIT_S_MAX, cluster.read_barrier())
                 self._refresh()
                 self._confirmed_s = requested_s
-            except (OperatingError, TimeoutError):
+            except OperatingError, TimeoutError:
                 tasks.note_activity()  # the last successful check will soon expire
             await next_change_poll(tasks, POLL_INTERVAL_S, slack_s=AGE_S_MAX / 2)

@@ -215,7 +215,7 @@ class ClockWatch:
             return None
         try:
             view = await self._tasks.within(_WITNESS_TIMEOUT_S, self._context.cluster.view())
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             return None
         return next((each.clock_ms for each in view.members if each.name == view.node), None)
 

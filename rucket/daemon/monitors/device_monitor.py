@@ -92,7 +92,7 @@ class _DeviceMonitor:
         while True:
             try:
                 await self._check(number)
-            except (DeviceUnavailableError, StorageFullError, FileNotFoundError):
+            except DeviceUnavailableError, StorageFullError, FileNotFoundError:
                 pass  # A device that hangs, is full or has just vanished is reported elsewhere.
             except OperatingError as error:
                 errors.report(error)

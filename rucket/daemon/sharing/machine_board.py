@@ -9,10 +9,9 @@ from __future__ import annotations
 import enum
 import mmap
 import struct
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import msgpack_decoder
@@ -23,7 +22,6 @@ from rucket.runtime.thread_states import is_runnable
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-T = TypeVar("T")
 
 _HEADER: Final = struct.Struct("<II")
 _VIEW_SIZE_BYTES: Final = 2 * 1024 * 1024
@@ -62,7 +60,7 @@ class _Offer(NamedTuple):
     store: StoreOffer | None = None
 
 
-class SharedValue(Generic[T]):
+class SharedValue[T]:
     """A value that the processes forked after its creation share."""
 
     def __init__(self, default: T, size_bytes: int = _SMALL_SIZE_BYTES) -> None:

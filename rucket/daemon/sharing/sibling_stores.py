@@ -13,9 +13,7 @@ import threading
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.config.tables.storage import DeviceSettings
 from rucket.daemon.children.stuck_readers import leave_files_open

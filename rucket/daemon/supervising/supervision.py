@@ -12,7 +12,7 @@ import signal
 import socket
 from abc import ABC, abstractmethod
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.children.handshake import ExitCode
 from rucket.daemon.supervising.process_slot import ProcessSlot, describe_exit, exited_cleanly
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.ports.clock import Clock
 
-SlotT = TypeVar("SlotT", bound=ProcessSlot)
 
 DUPLICATE_SIGNAL_S: Final = 1.0
 """A second signal within this time is treated as a duplicate, because ``timeout`` signals the
@@ -36,7 +35,7 @@ server and then its whole process group.
 _log = get_logger(__name__)
 
 
-class Supervision(ABC, Generic[SlotT]):
+class Supervision[SlotT: ProcessSlot](ABC):
     """Runs a process in each slot.
 
     Args:

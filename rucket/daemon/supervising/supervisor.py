@@ -22,9 +22,7 @@ from __future__ import annotations
 import mmap
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.daemon.children.child import ChildSpec
 from rucket.daemon.children.handshake import FINAL_EXIT_CODES

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, NoReturn
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NoReturn, override
 
 from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
 from rucket.daemon.telemetry.rejected_requests import AuthFailureLog

@@ -13,11 +13,10 @@ spans. None of this is installed without a ``[tracing]`` section.
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
 from structlog.contextvars import bound_contextvars
-from typing_extensions import override
 
 from rucket.daemon.telemetry.request_recorder import QUIET_OPERATIONS
 from rucket.daemon.telemetry.span_export import build_tracer

@@ -56,7 +56,7 @@ async def probe_disk(
         await wait_while_dormant(tasks)
         try:
             recent_s.append(await tasks.run_blocking(probe))
-        except (OperatingError, FileNotFoundError):  # Full and failed disks have their own alerts.
+        except OperatingError, FileNotFoundError:  # Full and failed disks have their own alerts.
             recent_s.append(0.0)
             metrics.probed(path, math.nan)
             continue

@@ -14,7 +14,7 @@ import ipaddress
 import math
 from dataclasses import dataclass, fields, replace
 from functools import partial
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.cluster.fullness import is_full, is_in_full_minority
 from rucket.config.shared_settings import shared_values
@@ -124,7 +124,6 @@ if TYPE_CHECKING:
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
 
-ContextT = TypeVar("ContextT", bound=ServiceContext)
 
 _CHECKSUM_PURPOSE = "root key checksum"
 _NODE_THREAD_COUNT = 4
@@ -372,7 +371,7 @@ def build_node(
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayParts(Generic[ContextT]):
+class GatewayParts[ContextT: ServiceContext]:
     """The components of a gateway or maintenance process. Both are clients of the node process."""
 
     context: ContextT

@@ -104,7 +104,7 @@ def hold_checkpoint_space(
     measure = data_directory_budget(settings, resources.disk, resources.index_size_bytes)
     try:
         return device.beside(measure(), local_devices().values())
-    except (OperatingError, FileNotFoundError):
+    except OperatingError, FileNotFoundError:
         return device  # The node reports a failed data directory.
 
 

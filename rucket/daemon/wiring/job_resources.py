@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from rucket.ports.index import IndexReader
 from rucket.store.wal.tail import LogTail
@@ -48,9 +48,6 @@ class CheckableIndex(IndexReader, Protocol):
         ...
 
 
-C = TypeVar("C", bound=Closable)
-
-
 class JobResources(ExitStack):
     """Provides everything outside the process that jobs use.
 
@@ -66,7 +63,7 @@ class JobResources(ExitStack):
         self.disk, self.threads = host.open_disk(), host.threads
         self.directory = host.directory(settings.storage.data_dir)
 
-    def register(self, resource: C) -> C:
+    def register[C: Closable](self, resource: C) -> C:
         """Registers `resource` to be closed, and returns it."""
         self.callback(resource.close)
         return resource

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn, TypeAlias
+from typing import TYPE_CHECKING, NoReturn
 
 from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.wiring.audit import build_audit_deliveries
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.recovery.old_state import OldStateGuard
     from rucket.store.blobs.evacuation.old_device_copy import OldDeviceCopy
 
-NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
+type NamedMonitor = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 
 _MS_PER_S = 1000
 _DAY_MS = 24 * 60 * 60 * 1000

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from rucket.daemon.membership.identity import identity_of
 from rucket.model.encoding.bind_address import parse_bind_address

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.daemon.wiring.audit import open_audit_sinks
 from rucket.daemon.wiring.checkpoints import CheckpointThrottle, IndexSize

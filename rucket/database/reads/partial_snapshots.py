@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.ports.database import KeyRange, stored_key
 from rucket.ports.index import SMALL_TABLES, PreloadingSnapshot, ReadSnapshot, Table
@@ -19,7 +17,6 @@ if TYPE_CHECKING:
     from rucket.ports.database import StoredRow
     from rucket.ports.index import FullRow, KeyGrouping, Row, Snapshot
 
-T = TypeVar("T")
 
 BATCHED_SCAN_ROWS_MAX: Final = 64
 """Longer scans need their own transaction, because a batch also fetches the attachments."""
@@ -46,7 +43,7 @@ class RowsNeededError(AssertionError):
 
 class _PartialSnapshot(PreloadingSnapshot, ReadSnapshot):
     @override
-    def rehearse(self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
+    def rehearse[T](self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
         errors: list[RowsNeededError] = []
         for item in items:
             try:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.database.scanned_ranges import ScannedRanges, merge_ranges
 from rucket.model.errors import CorruptionError, S3Error
@@ -27,8 +25,6 @@ if TYPE_CHECKING:
     from rucket.ports.database import DatabaseReader, Head, Mark, RowSource, StoredRow
     from rucket.ports.index import FullRow, Row
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 READ_AHEAD_COUNT: Final = 128
 """A lookup of a row that a scan has listed fetches up to this many rows of that scan."""
@@ -64,7 +60,7 @@ class RemoteIndexReader(IndexReader):
                 raise
 
     @override
-    def read(self, find: Callable[[ReadSnapshot], T]) -> T:
+    def read[T](self, find: Callable[[ReadSnapshot], T]) -> T:
         with self.snapshot() as snapshot:
             return find(snapshot)
 
@@ -130,7 +126,7 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
                 self._fetch(missing)
 
     @override
-    def rehearse(self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
+    def rehearse[T](self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> None:
         self._rehearsed_count = 0
         self._limit_cache()
         with suppress(CorruptionError):  # Only the lookup of the damaged row may fail.
@@ -139,7 +135,7 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
                     break
         self._rehearsed_count = self._cached_count()
 
-    def _rehearse_once(self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> bool:
+    def _rehearse_once[T](self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> bool:
         """Fetches the next rows that the items need. Returns whether more rows may be needed."""
         rehearsal = _Rehearsal(self._rows, self._scans)
         for item in items:
@@ -193,7 +189,9 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
         rows = self._run(self._source.scan_groups, KeyRange.of(table, start, stop, limit), shifted)
         return [(key[1:], value) for key, value in rows]
 
-    def _run(self, read: Callable[P, tuple[Head, T]], *arguments: P.args, **named: P.kwargs) -> T:
+    def _run[**P, T](
+        self, read: Callable[P, tuple[Head, T]], *arguments: P.args, **named: P.kwargs
+    ) -> T:
         head, found = read(*arguments, **named)
         self._head = head
         return found

@@ -15,9 +15,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, ParamSpec, TypeVar, TypeVarTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.database.confirmation import covers
 from rucket.database.local_copy import local_mark
@@ -37,9 +35,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot, Snapshot
     from rucket.ports.tasks import Tasks
 
-P = ParamSpec("P")
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 ROUNDS_MAX: Final = 6
 
@@ -92,7 +87,7 @@ class SplitIndexReader(IndexReader):
                 yield LocalSnapshot(local)
 
     @override
-    def read(self, find: Callable[[Snapshot], T]) -> T:
+    def read[T](self, find: Callable[[Snapshot], T]) -> T:
         if (pinned := self._pinned.get()) is not None:
             return find(pinned)
         return self._local.read(lambda local: find(LocalSnapshot(local)))
@@ -106,11 +101,13 @@ class SplitIndexReader(IndexReader):
         return True
 
     @override
-    async def look_up(self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
+    async def look_up[*Ts, T](self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
         return await self.resolve(self.read, lambda snapshot: find(snapshot, *arguments))
 
     @override
-    async def resolve(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+    async def resolve[**P, T](
+        self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
         try:
             return work(*arguments, **keywords)
         except RowsNeededError as error:
@@ -132,7 +129,7 @@ class SplitIndexReader(IndexReader):
         return await self.offload(call)
 
     @override
-    async def query(self, find: Callable[[ReadSnapshot, *Ts], T], *arguments: *Ts) -> T:
+    async def query[*Ts, T](self, find: Callable[[ReadSnapshot, *Ts], T], *arguments: *Ts) -> T:
         def run() -> T:
             with self.snapshot() as snapshot:
                 return find(snapshot, *arguments)
@@ -140,7 +137,9 @@ class SplitIndexReader(IndexReader):
         return await self.offload(run)
 
     @override
-    async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+    async def offload[**P, T](
+        self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
         call = partial(work, *arguments, **keywords)
         failure_count = self._failure_count
         result, mark = await self._tasks.run_blocking(
@@ -178,12 +177,12 @@ class SplitIndexReader(IndexReader):
             self._confirmed = self._local.read(local_mark)
         return covers(self._confirmed, mark)
 
-    def _run_on_fetched(self, call: Callable[[], T], fetched: Fetched, local: Snapshot) -> T:
+    def _run_on_fetched[T](self, call: Callable[[], T], fetched: Fetched, local: Snapshot) -> T:
         if authorization_epoch(local) != fetched.epoch:
             raise _EpochMismatchError
         return self._run_pinned(call, FetchedSnapshot(local, fetched))
 
-    def _run_in_transaction(
+    def _run_in_transaction[T](
         self, call: Callable[[], T], failure_count: int
     ) -> tuple[T | _Rejection, Mark | None]:
         # Queued queries fail together, so that no request waits for several timeouts.
@@ -200,7 +199,7 @@ class SplitIndexReader(IndexReader):
             self._failure_count += 1
             raise
 
-    def _run_pinned(self, call: Callable[[], T], snapshot: ReadSnapshot) -> T:
+    def _run_pinned[T](self, call: Callable[[], T], snapshot: ReadSnapshot) -> T:
         """Calls a function whose reads of this index all use the given snapshot."""
         token = self._pinned.set(snapshot)
         try:

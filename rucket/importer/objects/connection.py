@@ -8,7 +8,7 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.http_peer import PeerLostError, PeerRequest, PeerResponse
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.signer import SigningCredentials
     from rucket.wire.xml.reader import Element
 
-T = TypeVar("T")
 
 OUTAGE_S_MAX: Final = 60
 LISTING_TIMEOUT_S: Final = 1800
@@ -117,7 +116,7 @@ class S3Connection:
     pays_requests: bool = False
     renewal: Renewal | None = None
 
-    async def retry(self, attempt: Callable[[], Awaitable[T]], *, is_brief: bool = False) -> T:
+    async def retry[T](self, attempt: Callable[[], Awaitable[T]], *, is_brief: bool = False) -> T:
         """Repeats `attempt` after transient errors, and finally raises the last error.
 
         Args:
@@ -273,7 +272,7 @@ class S3Connection:
         parse = partial(parse_document, size_bytes_max=_DOCUMENT_BYTES_MAX)
         return await self.parsed(path, query, headers, parse, is_brief=is_brief)
 
-    async def parsed(
+    async def parsed[T](
         self,
         path: str,
         query: Mapping[str, str],

@@ -177,6 +177,6 @@ class Damage:
             await self._connection.collect(
                 await self._connection.open("GET", self._source.name, query)
             )
-        except (RejectedError, TransientError):
+        except RejectedError, TransientError:
             return False
         return True

@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.importer.objects.bucket_losses import bucket_losses
 from rucket.importer.objects.caveats import (
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from rucket.importer.objects.views import Fingerprint
     from rucket.model.objects.imports import StoredVersion
 
-T = TypeVar("T")
 
 ORDER_MARGIN_MS: Final = 1000
 _CHANGED: Final = f"the source's listing changed during the last pass. {STOP_WRITERS}"
@@ -403,7 +402,7 @@ class _BucketPass:
         await self._for_each(removable, changes.remove)
         return count
 
-    async def _for_each(self, items: Iterator[T], work: Callable[[T], Awaitable[None]]) -> None:
+    async def _for_each[T](self, items: Iterator[T], work: Callable[[T], Awaitable[None]]) -> None:
         async def counted(item: T) -> None:
             await work(item)
             self._observer.advance(1)

@@ -83,7 +83,7 @@ async def check_distinct(source: SourceBucket, target: TargetBucket) -> list[str
             "destination, which would then be compared with itself"
         )
         return [warning] if _IMPORT_ACTION in str(error) else []
-    except (TransientError, msgspec.DecodeError, UnicodeError):
+    except TransientError, msgspec.DecodeError, UnicodeError:
         return []
     if (state.source, state.started_ms) == (target.state.source, target.state.started_ms):
         raise OperatingError(

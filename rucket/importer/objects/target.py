@@ -6,7 +6,7 @@ import base64
 import hashlib
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from rucket.model.objects.imports import Change, PutVersion, StoredVersion
     from rucket.ports.http_peer import PeerResponse
 
-T = TypeVar("T")
 
 _STATE: Final = {"x-rucket-import": ""}
 _VERSIONS: Final = {"x-rucket-import-versions": ""}
@@ -179,7 +178,7 @@ class TargetBucket:
         """Returns the header that stops the bucket from removing a key's leading slashes."""
         return {"x-rucket-import-pass": self.state.pass_id}
 
-    def _decode(self, response: PeerResponse, kind: type[T]) -> T:
+    def _decode[T](self, response: PeerResponse, kind: type[T]) -> T:
         try:
             return json_decoder(kind).decode(response.body)
         except (msgspec.DecodeError, UnicodeError) as error:

@@ -11,7 +11,7 @@ import re
 from contextlib import closing
 from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from rucket.importer.objects.target import TargetBucket
     from rucket.ports.http_streams import StreamedResponse
 
-T = TypeVar("T")
 
 BAD_DIGEST: Final = "BadDigest"
 BUFFERED_BYTES_MAX: Final = 256 * 1024
@@ -245,7 +244,7 @@ class Transfers:
         self._observer.advance(0, -reading.version.size_bytes)
         return digests, whole.hexdigest()
 
-    async def _read(
+    async def _read[T](
         self,
         reading: _Reading,
         span: range,
@@ -306,7 +305,7 @@ class _ExhaustedError(Exception):
     """Carries the final error of an inner request past the retries of the outer request."""
 
 
-async def _in_stored_encoding(
+async def _in_stored_encoding[T](
     source_url: str, version: Listed, work: Callable[[_Reading], Awaitable[T]]
 ) -> T:
     """Runs `work` with the encoding in which the source returns the stored bytes.

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
     from rucket.ports.tasks import Promise, Tasks
 
-T = TypeVar("T")
 
-
-async def drain(
+async def drain[T](
     tasks: Tasks, items: Iterator[T], work: Callable[[T], Awaitable[None]], concurrency: int
 ) -> None:
     """Like `for_each_concurrently`, for more items than fit in memory."""

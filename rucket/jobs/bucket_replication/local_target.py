@@ -257,7 +257,7 @@ def _translate_errors() -> Iterator[None]:
         raise ReplicaRefusedError(f"{error.code}: {error}") from error
     except (CorruptionError, EncryptionKeyError) as error:
         raise ReplicaRefusedError(str(error)) from error
-    except (ReplicaRefusedError, TargetUnavailableError):
+    except ReplicaRefusedError, TargetUnavailableError:
         raise
     except OperatingError as error:
         raise TargetUnavailableError(str(error)) from error

@@ -18,20 +18,19 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import LogPositionLostError
 
 if TYPE_CHECKING:
     from rucket.jobs.delivery.log_follower import LogFollower, RecordBatch
 
-T = TypeVar("T")
 
 _STEP_S_MAX: Final = 0.5
 """A step stops sending after this time, so that the job runner can detect a change of leader."""
 
 
-class Delivery(ABC, Generic[T]):
+class Delivery[T](ABC):
     """Delivers items in log order. A subclass defines the items, the batches and the metrics."""
 
     def __init__(self, follower: LogFollower) -> None:

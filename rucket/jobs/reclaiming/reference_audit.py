@@ -77,7 +77,7 @@ class ReferenceAudit:
             while position is not None:
                 try:
                     position = await self._context.index.query(_verify_page, table, position)
-                except (CorruptionError, UnknownFormatError):
+                except CorruptionError, UnknownFormatError:
                     return False  # The requesting nodes search the rows and report the damage.
                 except OperatingError as error:  # An outage must not restart a long scan.
                     self._errors.report(error)

@@ -22,7 +22,7 @@ import logging
 from collections import OrderedDict, defaultdict
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.reclaiming.compaction import referenced_blobs
@@ -84,7 +84,6 @@ _AWAITS_GARBAGE: Final = Hold(
     HoldReason.LOW_SPACE, "the garbage job has not removed the blobs that were already re-encoded"
 )
 
-T = TypeVar("T")
 
 _logger = logging.getLogger(__name__)
 
@@ -374,7 +373,7 @@ class ReencodeJob:
         detail = f"cannot re-encode blob {candidate.extent.blob_id.hex()}: {error}"
         self._failure, self._has_scan_failed = Hold(HoldReason.FAILING, detail), True
 
-    async def _take(self, scan: Iterator[T], count: int) -> list[T]:
+    async def _take[T](self, scan: Iterator[T], count: int) -> list[T]:
         """Returns the next items of an iterator that reads large tables."""
         return await self._context.index.offload(lambda: list(islice(scan, count)))
 

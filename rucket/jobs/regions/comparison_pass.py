@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -77,7 +77,6 @@ if TYPE_CHECKING:
     from rucket.service.geo.sending.outgoing import OutgoingBatch, OutgoingChanges
     from rucket.state.changes import Change
 
-T = TypeVar("T")
 
 GAPS_LISTED_MAX: Final = 100
 
@@ -105,7 +104,7 @@ class ComparisonPorts(msgspec.Struct, frozen=True):
     outgoing: OutgoingChanges
     peer: PeerRegion
 
-    async def read(self, find: Callable[[Snapshot], T]) -> T:
+    async def read[T](self, find: Callable[[Snapshot], T]) -> T:
         """Runs `find` on a snapshot, off the event loop."""
 
         def run() -> T:
@@ -114,7 +113,7 @@ class ComparisonPorts(msgspec.Struct, frozen=True):
 
         return await self.tasks.run_blocking(run)
 
-    async def query(
+    async def query[T](
         self, query: StatusQuery | RangeDigest | Offer, kind: type[T]
     ) -> tuple[bytes, T]:
         """Sends a query, and returns the peer's incarnation and response.
@@ -320,7 +319,7 @@ class ComparisonPass:
         ports, version = self._ports, sent.extract_version(index)
         try:
             await send_in_pieces(ports.tasks, ports.outgoing, ports.peer, version)
-        except (FileNotFoundError, CorruptionError, DeviceError, EncryptionKeyError):
+        except FileNotFoundError, CorruptionError, DeviceError, EncryptionKeyError:
             return _UNREADABLE
         except RegionRejectedError as error:
             return str(error)
@@ -359,7 +358,7 @@ class ComparisonPass:
             )
         return verdicts
 
-    async def _query(self, query: RangeDigest | Offer, kind: type[T]) -> T:
+    async def _query[T](self, query: RangeDigest | Offer, kind: type[T]) -> T:
         incarnation, body = await self._ports.query(query, kind)
         if incarnation != self.report.receiver_incarnation:
             raise RegionRejectedError(

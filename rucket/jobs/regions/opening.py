@@ -21,7 +21,7 @@ import logging
 import math
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.jobs.runner import Job, StepResult, no_work
 from rucket.model.errors import OperatingError
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.state.regions.serving import Closure
 
-T = TypeVar("T")
 
 _OPEN_POLL_S: Final = 1.0
 _POLL_S_MIN: Final = 0.1
@@ -222,7 +221,7 @@ class RegionOpening:
         if peer.stage is not _Stage.ARRIVED:
             peer.stage, peer.wait = stage, wait
 
-    async def _call(self, name: str, method: Callable[[Any], T], argument: object) -> T:
+    async def _call[T](self, name: str, method: Callable[[Any], T], argument: object) -> T:
         _, tasks = self._regions[name]
         return await tasks.within(_CALL_TIMEOUT_S, tasks.run_blocking(method, argument))
 

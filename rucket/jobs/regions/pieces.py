@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from rucket.jobs.regions.link import AbandonedError
 from rucket.jobs.regions.window import Traffic
@@ -30,8 +28,6 @@ if TYPE_CHECKING:
     from rucket.service.geo.sending.outgoing import LargeVersion, OutgoingBatch
     from rucket.service.geo.sending.piece_sending import Piece
     from rucket.state.changes import Change
-
-T = TypeVar("T")
 
 
 class WindowedPieces(PieceSender):
@@ -104,7 +100,7 @@ class WindowedPieces(PieceSender):
         return current.extract_version(0) if current.batch.changes else version
 
     @override
-    async def request(self, call: Callable[..., T], *arguments: Any) -> T:
+    async def request[T](self, call: Callable[..., T], *arguments: Any) -> T:
         responses: list[T] = []
 
         async def send() -> int:

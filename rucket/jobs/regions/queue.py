@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from rucket.service.geo.sending.outgoing import OutgoingBatch
     from rucket.state.changes import Change
 
-M = TypeVar("M")
 
 CHANGE_COUNT_MAX: Final = 4000
 """The number of unfinished changes at which a queue is full."""
@@ -60,7 +59,7 @@ _MS_PER_S: Final = 1000
 _CLASHES: Final = "a bucket with the same name has a different owner in that region"
 
 
-class _Item(NamedTuple, Generic[M]):
+class _Item[M](NamedTuple):
     """A change that needs a request. `size_bytes` is the size of the data to send."""
 
     entry: Entry[M]
@@ -69,7 +68,7 @@ class _Item(NamedTuple, Generic[M]):
 
 
 @dataclass(slots=True)
-class _Route(Generic[M]):
+class _Route[M]:
     """Items that are sent in the same way.
 
     Attributes:
@@ -84,7 +83,7 @@ class _Route(Generic[M]):
     is_dispatching: bool = False
 
 
-class ChangeQueue(Generic[M]):
+class ChangeQueue[M]:
     """Delivers changes in the background, until it fails or is abandoned.
 
     Args:

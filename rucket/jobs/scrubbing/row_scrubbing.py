@@ -133,7 +133,7 @@ class _RowsStep:
                 self.add_finding(FindingKind.REFERENCE, f"the row with key {key!r}: {problem}")
             if isinstance(row.value, BucketStatistics):
                 self._recount(snapshot, int(row.key["bucket_id"]), row.value)
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             return  # A different row is damaged, and is reported when the scan reaches it.
 
     def _recount(self, snapshot: Snapshot, bucket_id: int, stored: BucketStatistics) -> None:
@@ -153,7 +153,7 @@ class _RowsStep:
         blob_id = BlobId(extent.blob_id)
         try:
             reader = blobs.open(blob_id)
-        except (FileNotFoundError, DeviceUnavailableError):
+        except FileNotFoundError, DeviceUnavailableError:
             return
         except OperatingError:
             self.unopened.add(blob_id)

@@ -89,6 +89,6 @@ class ScrubRate:
                     version_count = counts.object_count + counts.noncurrent_count
                     cost_bytes += version_count * _VERSION_COST_BYTES
                     cost_bytes += counts.delete_marker_count * ROW_COST_BYTES
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             return max(cost_bytes, self._cost_bytes)  # The scan of the rows reports the damage.
         return cost_bytes

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
-
-class FunctionCache(Generic[T]):
+class FunctionCache[T]:
     """Caches the results of a function. `call` is replaced whenever the scale changes."""
 
     def __init__(self, function: Callable[..., T], usual_count: int) -> None:
@@ -41,7 +39,7 @@ class CacheScale:
         """Returns the size for a cache, in the unit of `usual_size`."""
         return -(-usual_size * self._percent // 100)
 
-    def cache(self, function: Callable[..., T], usual_count: int) -> FunctionCache[T]:
+    def cache[T](self, function: Callable[..., T], usual_count: int) -> FunctionCache[T]:
         """Returns a cache for a module to keep. Modules are imported before the scale is known."""
         cache = FunctionCache(function, usual_count)
         cache.resize(self)

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from weakref import WeakMethod
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
-
-def cache_method(method: Callable[..., T], count_max: int) -> Callable[..., T]:
+def cache_method[T](method: Callable[..., T], count_max: int) -> Callable[..., T]:
     """Returns an LRU cache that only the method's own object may keep.
 
     A plain `lru_cache` refers back to the object, so both would outlive their last use.

@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 from rucket.model.algorithms.cache_scale import CACHE_SCALE
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class WeightedCache(Generic[K, V]):
+class WeightedCache[K, V]:
     """Keeps the recently used values, up to a total weight.
 
     The cache has two generations, and drops the old generation when the young generation is full.

@@ -67,7 +67,7 @@ def compression_of(bucket: BucketInfo) -> BucketCompression | None:
     """
     try:
         return find_configuration(bucket, COMPRESSION, BucketCompression)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return BucketCompression("none")
 
 

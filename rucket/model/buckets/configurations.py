@@ -12,7 +12,7 @@ Source: the data types of the same names in the S3 API Reference.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -50,9 +50,6 @@ class Configuration(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
     def xml_attributes(self) -> str:
         """The attributes of this value's XML element."""
         return ""
-
-
-T = TypeVar("T", bound=Configuration)
 
 
 class PublicAccessBlock(Configuration, frozen=True):
@@ -404,7 +401,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
     return _PREFIX + _encoder.encode(configuration)
 
 
-def decode_configuration(kind: type[T], stored: bytes) -> T:
+def decode_configuration[T: Configuration](kind: type[T], stored: bytes) -> T:
     """Decodes the output of `encode_configuration`.
 
     Raises:
@@ -416,7 +413,7 @@ def decode_configuration(kind: type[T], stored: bytes) -> T:
 
 
 @lru_cache(maxsize=_CACHED_MAX)
-def _decode(kind: type[T], stored: bytes) -> T:
+def _decode[T: Configuration](kind: type[T], stored: bytes) -> T:
     if stored[:1] != _PREFIX:
         found = stored[0] if stored else 0
         raise UnknownFormatError(f"a {kind.__name__}", found, CONFIGURATION_FORMAT_VERSION)
@@ -426,7 +423,7 @@ def _decode(kind: type[T], stored: bytes) -> T:
         raise CorruptionError(f"a {kind.__name__}", str(error)) from error
 
 
-def find_configuration(bucket: BucketInfo, name: str, kind: type[T]) -> T | None:
+def find_configuration[T: Configuration](bucket: BucketInfo, name: str, kind: type[T]) -> T | None:
     """Returns the bucket's configuration with this name, or None if it is not set."""
     stored = bucket.configurations.get(name)
     return None if stored is None else decode_configuration(kind, stored)

@@ -38,5 +38,5 @@ def quota_of(bucket: BucketInfo) -> BucketQuota | None:
         return None
     try:
         return decode_configuration(BucketQuota, stored)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return None

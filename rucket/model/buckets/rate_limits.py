@@ -37,5 +37,5 @@ def rate_limits_of(bucket: BucketInfo) -> RateLimits | None:
     """
     try:
         return find_configuration(bucket, RATE_LIMITS, RateLimits)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return None

@@ -29,5 +29,5 @@ def parse_iso8601(text: str) -> int | None:
         if moment.tzinfo is None:
             moment = moment.replace(tzinfo=UTC)
         return (moment.astimezone(UTC) - _EPOCH) // _MILLISECOND
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

@@ -9,25 +9,23 @@ from __future__ import annotations
 
 import threading
 from functools import cache
-from typing import Any, Final, Protocol, TypeVar, cast, overload
+from typing import Any, Final, Protocol, cast, overload
 
 import msgspec
-
-T = TypeVar("T")
 
 _ANALYSIS_LOCK: Final = threading.RLock()
 
 
 class _JsonDecoders(Protocol):
     @overload
-    def __call__(self, kind: type[T], /) -> msgspec.json.Decoder[T]: ...
+    def __call__[T](self, kind: type[T], /) -> msgspec.json.Decoder[T]: ...
     @overload
     def __call__(self, kind: Any, /) -> msgspec.json.Decoder[Any]: ...
 
 
 class _MsgpackDecoders(Protocol):
     @overload
-    def __call__(self, kind: type[T], /) -> msgspec.msgpack.Decoder[T]: ...
+    def __call__[T](self, kind: type[T], /) -> msgspec.msgpack.Decoder[T]: ...
     @overload
     def __call__(self, kind: Any, /) -> msgspec.msgpack.Decoder[Any]: ...
 
@@ -48,7 +46,7 @@ msgpack_decoder: Final = cast("_MsgpackDecoders", _cached(msgspec.msgpack.Decode
 """Returns the MessagePack decoder of a type. Thread-safe."""
 
 
-def convert_to_type(value: object, kind: type[T], *, strict: bool = True) -> T:
+def convert_to_type[T](value: object, kind: type[T], *, strict: bool = True) -> T:
     """Like `msgspec.convert`, but thread-safe."""
     msgpack_decoder(kind)
     return msgspec.convert(value, kind, strict=strict)

@@ -53,7 +53,7 @@ def parse_version_id(text: str) -> VersionName:
         try:
             packed = base64.b64decode(text, altchars=b"-_", validate=True)
             return VersionName(_HLC.unpack_from(packed)[0], packed[_HLC.size :])
-        except (binascii.Error, ValueError, struct.error):
+        except binascii.Error, ValueError, struct.error:
             pass
     message = "Invalid version id specified" if text else "Version id cannot be the empty string"
     raise InvalidArgument(message, ArgumentName="versionId", ArgumentValue=text)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import enum
 import struct
-from typing import Annotated, Final, TypeAlias, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
@@ -27,9 +27,6 @@ from rucket.model.messages.link_frames import Lane
 from rucket.model.messages.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMessageError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import UNDECODABLE
-
-T = TypeVar("T")
-
 
 LINK_PATH: Final = f"{PATH}/link"
 PROTOCOL: Final = "rucket-link/1"
@@ -49,8 +46,8 @@ SMALL_TRANSFER_BYTES_MAX: Final = 256 * 1024
 
 _HEADER_SIZE: Final = struct.Struct(">H")
 
-_Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
-_Id: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=ID_SIZE_BYTES, max_length=ID_SIZE_BYTES)]
+_Count = Annotated[int, msgspec.Meta(ge=0)]
+_Id = Annotated[bytes, msgspec.Meta(min_length=ID_SIZE_BYTES, max_length=ID_SIZE_BYTES)]
 
 
 class _Header(msgspec.Struct, array_like=True, frozen=True):
@@ -156,8 +153,8 @@ class Closing(_Header, frozen=True, tag=8):
     """Announces that the server is stopping, so new requests need another connection."""
 
 
-ClientMessage: TypeAlias = Ping | StoreBatch | StorePiece | CancelUpload | Read | KeepAlive
-ServerMessage: TypeAlias = Reply | KeepAlive | Closing
+ClientMessage = Ping | StoreBatch | StorePiece | CancelUpload | Read | KeepAlive
+ServerMessage = Reply | KeepAlive | Closing
 
 FROM_CLIENT: Final[msgspec.msgpack.Decoder[ClientMessage]] = msgpack_decoder(ClientMessage)
 FROM_SERVER: Final[msgspec.msgpack.Decoder[ServerMessage]] = msgpack_decoder(ServerMessage)
@@ -169,7 +166,7 @@ def encode_header(header: ClientMessage | ServerMessage) -> bytes:
     return _HEADER_SIZE.pack(len(encoded)) + encoded
 
 
-def decode_message(
+def decode_message[T](
     decoder: msgspec.msgpack.Decoder[T], message: bytes | bytearray | memoryview
 ) -> tuple[T, memoryview]:
     """Returns the header and the body of a message.

@@ -19,7 +19,7 @@ import enum
 import struct
 import zlib
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -76,7 +76,6 @@ COMPRESSION_RATIO_MAX: Final = 0.85
 _CRC: Final = struct.Struct(">I")
 _PLAIN, _COMPRESSED = b"\0", b"\1"
 
-T = TypeVar("T")
 Buffer = bytes | bytearray | memoryview
 Compressor = Callable[[Buffer], bytes | None]
 """Returns the result of `compress`, or None if the data should be sent as it is."""
@@ -393,7 +392,7 @@ def encode_message(message: msgspec.Struct, compressor: Compressor = _compress_i
     return b"".join(_pack(_encoder.encode(message), compressor))
 
 
-def decode_message(data: Buffer, kind: type[T]) -> T:
+def decode_message[T](data: Buffer, kind: type[T]) -> T:
     """Decodes the output of `encode_message`.
 
     Raises:

@@ -8,7 +8,7 @@ tuple's identity. Each entry keeps its tuple alive, so that the identity cannot 
 from __future__ import annotations
 
 from itertools import accumulate
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.algorithms.weighted_cache import WeightedCache
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from rucket.model.records import Extent, PartSummary, Stream
 
-T = TypeVar("T")
 
 INDEXED_COUNT_MIN: Final = 32
 """A shorter list is cheaper to walk than to cache."""
@@ -27,7 +26,7 @@ _CACHED_ITEMS_MAX: Final = 200_000
 _tables: Final = WeightedCache[tuple[object, ...], tuple[object, Any]](_CACHED_ITEMS_MAX)
 
 
-def derived(name: object, sources: tuple[object, ...], count: int, build: Callable[[], T]) -> T:
+def derived[T](name: object, sources: tuple[object, ...], count: int, build: Callable[[], T]) -> T:
     """Returns the result of `build`, which may be cached.
 
     Args:

@@ -17,10 +17,8 @@ import threading
 import time
 from collections import deque
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, override
 from urllib.parse import urlsplit
-
-from typing_extensions import override
 
 from rucket.model.handled_errors import release_frames
 from rucket.net.clients.client_tls import create_client_context

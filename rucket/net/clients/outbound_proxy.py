@@ -12,7 +12,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class Proxy:
         sock.settimeout(timeout_s)
 
 
-Proxies: TypeAlias = Mapping[str, Proxy]
+type Proxies = Mapping[str, Proxy]
 """The proxy for each URL scheme. A scheme without an entry uses direct connections."""
 
 DIRECT: Final[Proxies] = {}

@@ -20,9 +20,7 @@ import struct
 import termios
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, override
 
 from rucket.net.clients.http_client import Connection, HttpClient
 
@@ -59,7 +57,7 @@ def _state_of(sock: socket.socket) -> _SocketState | None:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         (queued,) = _INT.unpack(fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(_INT.size)))
         state = _SocketState(queued, *_TCP_INFO.unpack(info))
-    except (AttributeError, OSError, struct.error):
+    except AttributeError, OSError, struct.error:
         return None
     return state if state.round_trip_us else None
 

@@ -11,9 +11,7 @@ import logging
 import secrets
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.messages.bulk_handshake import READY, SECRET_SIZE_BYTES, BulkOffer
 from rucket.model.messages.replica_messages import MalformedMessageError

@@ -5,9 +5,7 @@ from __future__ import annotations
 import logging
 import socket
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NamedTuple, cast, override
 
 from rucket.model.messages.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
 from rucket.model.messages.replica_messages import MalformedMessageError

@@ -78,7 +78,7 @@ def _can_decrypt_in_place() -> bool:
     sealed = memoryview(bytearray(cipher.encrypt(nonce, data, None)))
     try:
         cipher.decrypt_into(nonce, sealed, None, sealed[: len(data)])
-    except (BufferError, InvalidTag, TypeError, ValueError):
+    except BufferError, InvalidTag, TypeError, ValueError:
         return False
     return sealed[: len(data)] == data
 

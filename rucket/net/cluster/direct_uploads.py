@@ -25,9 +25,7 @@ import logging
 import threading
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.model.errors import OperatingError
 from rucket.model.identifiers.slot_ids import blob_of
@@ -57,7 +55,7 @@ _THREAD_COUNT_MAX: Final = 4 * UPLOAD_COUNT_MAX
 
 QUEUED_CHUNKS_MAX: Final = 4
 
-SendToOwner: TypeAlias = "Callable[[Callable[[bool], None]], ReplicaUpload]"
+type SendToOwner = "Callable[[Callable[[bool], None]], ReplicaUpload]"
 """Starts a fragment's ordinary upload, which reports its result to the given callback."""
 
 _logger = logging.getLogger(__name__)

@@ -14,11 +14,10 @@ RFC 2782 and Kubernetes DNS-Based Service Discovery 2.4.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 
 import dns.exception
 import dns.resolver
-from typing_extensions import override
 
 from rucket.net.clients.metadata_addresses import is_metadata_address, is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder

@@ -10,11 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 from urllib.parse import quote
 from xml.parsers import expat
-
-from typing_extensions import override
 
 from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
 from rucket.net.clients.metadata_addresses import is_valid_node_address

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.net.clients.metadata_addresses import is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
@@ -54,7 +52,7 @@ def resolve(host: str) -> list[str]:
     """Returns the sorted addresses of a host, with IPv4 first. Empty if the lookup fails."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return sorted({str(each[4][0]) for each in found}, key=lambda each: (":" in each, each))
 

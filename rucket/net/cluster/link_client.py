@@ -18,9 +18,7 @@ import threading
 from collections import deque
 from concurrent.futures import Future
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import DeviceError, DeviceUnavailableError

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, cast, override
 
 from rucket.model.errors import DeviceError
 from rucket.model.handled_errors import release_frames
@@ -29,9 +27,6 @@ if TYPE_CHECKING:
     from rucket.net.clients.http_client import HttpClient
     from rucket.net.cluster.link_loops import LinkLoop, MainLoop
     from rucket.ports.duplex import DuplexHandler
-
-
-T = TypeVar("T")
 
 
 class TlsDialer(Dialer):
@@ -76,7 +71,7 @@ class TlsDialer(Dialer):
         if error is not None and not upgrade.has_switched:
             raise error
 
-    async def _open(self, connect: Callable[[], T], close: Callable[[T], None]) -> T:
+    async def _open[T](self, connect: Callable[[], T], close: Callable[[T], None]) -> T:
         """Connects in a thread. A connection that arrives after a cancellation is closed."""
 
         def close_unused(done: Future[T]) -> None:

@@ -8,9 +8,7 @@ from __future__ import annotations
 import logging
 import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.messages.link_frames import FrameReader, FrameWriter, Lane
 from rucket.model.messages.link_messages import (

@@ -13,9 +13,7 @@ import socket
 import ssl
 from collections import defaultdict
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, Final, override
 
 from rucket.model.encoding.bind_address import NOWHERE
 from rucket.net.cluster.member_handshake import (

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.net.cluster.member_identity import peer_name
 from rucket.ports.member_finder import FoundMembers, MemberFinder

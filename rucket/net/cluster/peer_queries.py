@@ -7,10 +7,9 @@ A query runs in the caller's thread on a pooled connection. Its timeout is `RESP
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.decoders import json_decoder, msgpack_decoder
 from rucket.model.errors import DeviceError
@@ -56,7 +55,6 @@ if TYPE_CHECKING:
     from rucket.net.cluster.peer_liveness import PeerLiveness
     from rucket.ports.spans import Span
 
-T = TypeVar("T")
 
 RESPONSE_TIMEOUT_S: Final = 2.0
 
@@ -145,7 +143,7 @@ class PeerQueries(BlobPeer):
             "/packed", b"".join(blob_ids), lambda body: decode_held(body, blob_ids)
         )
 
-    def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
+    def _request_bulk[T](self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
         """Sends a bulk request, allowing the peer extra time to read many blobs."""
         response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
         if response.status != HTTPStatus.OK:

@@ -14,9 +14,7 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.model.algorithms.health import Health
 from rucket.model.errors import DeviceError, DeviceUnavailableError

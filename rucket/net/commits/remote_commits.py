@@ -10,10 +10,9 @@ because the node will not be back up soon.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import (
@@ -148,7 +147,7 @@ class RemoteCommits(Commits, Cluster):
             return False
         try:
             await self._tasks.within(_STATUS_TIMEOUT_S, self._send_request(RequestKind.STATUS, b""))
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             return False
         return True
 

@@ -8,9 +8,7 @@ because each buffer costs several thread hand-offs. Source: RFC 9112 §6 and §7
 
 from __future__ import annotations
 
-from typing import Final, Protocol
-
-from typing_extensions import override
+from typing import Final, Protocol, override
 
 from rucket.model.encoding.raw_buffers import uninitialized
 from rucket.net.http.chunk_framing import ChunkFraming, MalformedBodyError

@@ -9,10 +9,9 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections import deque
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, cast, override
 
 import httptools
-from typing_extensions import override
 
 from rucket.net.sockets.client_transports import open_transport
 from rucket.ports.http_peer import PeerLostError
@@ -215,7 +214,7 @@ class _Response:
         else:
             try:
                 self._parser.feed_data(data)
-            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            except httptools.HttpParserError, httptools.HttpParserUpgrade:
                 return False
         if not self.status:
             self._header_bytes += len(data)

@@ -20,7 +20,7 @@ def has_unread_input(descriptor: int) -> bool:
     """Whether bytes are waiting in a socket's receive buffer. A closed socket has none."""
     try:
         return fcntl.ioctl(descriptor, termios.FIONREAD, _ZERO) != _ZERO
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.net.cluster.member_identity import peer_name

@@ -167,7 +167,7 @@ class _Session:
         """Handles pending I/O without waiting. Returns whether the session is still usable."""
         try:
             self._run(lambda: False, 0)
-        except (OSError, AMQPError):
+        except OSError, AMQPError:
             return False
         return not self._failure
 

@@ -8,10 +8,8 @@ from __future__ import annotations
 import http.client
 from contextlib import contextmanager
 from string import punctuation
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 from urllib.parse import quote
-
-from typing_extensions import override
 
 from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.region_messages import (

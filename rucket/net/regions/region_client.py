@@ -15,9 +15,7 @@ import ssl
 import threading
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import RegionOutdatedError, RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.backlog_messages import BacklogQuery, BacklogReport
@@ -64,8 +62,6 @@ _PIECE_METHOD: Final = "PUT"
 _FURTHER_NODES_MAX: Final = 3
 """How many further nodes get a refused call. The reason for a refusal often applies to all."""
 
-T = TypeVar("T")
-
 
 class _Route(threading.local):
     offset = 0
@@ -106,7 +102,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         return len(self._nodes)
 
     @override
-    def at_other_node(self, offset: int, call: Callable[[], T]) -> T:
+    def at_other_node[T](self, offset: int, call: Callable[[], T]) -> T:
         self._route.offset = offset
         try:
             return call()
@@ -114,7 +110,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
             self._route.offset = 0
 
     @override
-    def without_delay(self, call: Callable[[], T]) -> T:
+    def without_delay[T](self, call: Callable[[], T]) -> T:
         self._route.is_throttled = False
         try:
             return call()
@@ -234,7 +230,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
         if self._closed.wait(delay_s if self._route.is_throttled else 0.0):
             raise RegionUnreachableError(f"the client for region {self._name} is closed")
 
-    def _first_response(self, send: Callable[[HttpClient], T]) -> T:
+    def _first_response[T](self, send: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
         preferred = self._preferred_index
         response_count = self._response_counts[preferred]
@@ -290,7 +286,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     def _encode(self, message: Record) -> bytes:
         return encode_message(message, self._compression.compress)
 
-    def _decode_response(self, data: bytes, kind: type[T]) -> T:
+    def _decode_response[T](self, data: bytes, kind: type[T]) -> T:
         try:
             return decode_message(data, kind)
         except MalformedMessageError as error:
@@ -302,7 +298,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
     def _send_request(self, method: str, path: str, body: bytes = b"") -> bytes:
         return self._body_of(self._exchange(method, path, body))
 
-    def _request(self, path: str, message: Record, kind: type[T]) -> T:
+    def _request[T](self, path: str, message: Record, kind: type[T]) -> T:
         return self._decode_response(self._send_request("POST", path, self._encode(message)), kind)
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.encoding.oauth import client_credentials
 from rucket.model.errors import ConfigurationError
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from rucket.net.services.issuer_client import IssuerClient
     from rucket.ports.clock import Clock
 
-_T = TypeVar("_T")
 
 _THREAD_COUNT: Final = 4
 _WAITING_MAX: Final = 32
@@ -60,7 +59,7 @@ class AuthorizationCodeClient:
         """Exchanges an authorization code for an ID token."""
         return await self._run(lambda: self._redeem(form))
 
-    async def _run(self, work: Callable[[], _T]) -> _T:
+    async def _run[T](self, work: Callable[[], T]) -> T:
         if self._waiting_count >= _WAITING_MAX:
             raise IssuerError(
                 f"too many sign-ins ({_WAITING_MAX}) are already waiting for the identity "

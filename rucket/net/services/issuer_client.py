@@ -151,7 +151,7 @@ def json_object(body: bytes, url: str) -> dict[str, Any]:
     """
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
         raise IssuerError(f"the response from {url} is not a JSON object")

@@ -22,10 +22,8 @@ import json
 import logging
 import threading
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 from urllib.parse import quote
-
-from typing_extensions import override
 
 from rucket.model.errors import (
     AccessDenied,

@@ -74,7 +74,7 @@ class Acceptor:
         for _ in range(self._batch_size):
             try:
                 client, address = self._socket.accept()
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
             except ConnectionAbortedError:
                 continue

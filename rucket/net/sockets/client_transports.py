@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 async def connect_socket(host: str, port: int) -> socket.socket:
@@ -39,7 +37,7 @@ async def connect_socket(host: str, port: int) -> socket.socket:
     return await connect(last[0], last[-1])
 
 
-async def open_transport(
+async def open_transport[P: asyncio.BaseProtocol](
     create_protocol: Callable[[], P],
     sock: socket.socket,
     tls: ssl.SSLContext | None,

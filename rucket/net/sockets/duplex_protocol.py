@@ -6,9 +6,7 @@ import asyncio
 import socket
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.net.sockets.client_transports import close_transport, release_protocol
 from rucket.ports.duplex import Duplex

@@ -11,11 +11,8 @@ import asyncio
 import os
 import socket
 import struct
-import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.net.sockets.framed_connection import FramedConnection
 from rucket.ports.transport import Connection, ConnectionLostError, Transport
@@ -25,12 +22,6 @@ if TYPE_CHECKING:
 
 _PEER_CREDENTIALS = struct.Struct("3i")
 _BACKLOG = 64
-_NO_CLEANUP: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-"""Disables asyncio's automatic removal of the socket file.
-
-The socket's path goes through a directory descriptor. That descriptor is already closed when
-asyncio would remove the file, so the path is no longer valid.
-"""
 
 
 class UnixSockets(Transport):
@@ -66,7 +57,12 @@ class UnixSockets(Transport):
 
         listener = _bind(endpoint)
         return await loop.create_unix_server(
-            lambda: FramedConnection(on_connected), sock=listener, backlog=_BACKLOG, **_NO_CLEANUP
+            lambda: FramedConnection(on_connected),
+            sock=listener,
+            backlog=_BACKLOG,
+            # The socket's path goes through a directory descriptor, which is already closed when
+            # asyncio would remove the file.
+            cleanup_socket=False,
         )
 
 

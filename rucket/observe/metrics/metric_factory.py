@@ -6,14 +6,14 @@ The metrics are not added to a registry. Each server process writes its values t
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal
 
 from prometheus_client import Counter, Gauge, Histogram
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-Mode: TypeAlias = Literal["max", "mostrecent", "livemostrecent", "livesum", "sum"]
+type Mode = Literal["max", "mostrecent", "livemostrecent", "livesum", "sum"]
 """Determines how a gauge's values from several processes are combined."""
 
 

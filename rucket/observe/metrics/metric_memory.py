@@ -17,11 +17,10 @@ import mmap
 import os
 import struct
 import threading
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final, override
 
 from prometheus_client import multiprocess, values
 from prometheus_client.registry import Collector
-from typing_extensions import override
 
 from rucket.model.algorithms.latency_histogram import BUCKET_COUNT
 from rucket.observe.metrics.metric_factory import gauge

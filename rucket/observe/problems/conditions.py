@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -46,7 +46,7 @@ class EvaluationContext:
     trends: dict[str, deque[tuple[int, float]]] = field(default_factory=dict)
 
 
-Finder: TypeAlias = "Callable[[EvaluationContext], Iterable[Series]]"
+type Finder = "Callable[[EvaluationContext], Iterable[Series]]"
 """Returns the series for which a condition currently holds on this node."""
 
 

@@ -44,7 +44,7 @@ def refused_count(response: bytes) -> int:
     """
     try:
         return int(json_decoder(_Response).decode(response).partial_success.rejected_spans)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 0
 
 

@@ -13,9 +13,7 @@ import re
 import threading
 from collections import deque
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.ports.spans import NO_SPAN, Span
 

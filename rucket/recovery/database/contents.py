@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice, zip_longest
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.database.batches import decode_entries
 from rucket.model.errors import CorruptionError
@@ -21,20 +21,19 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.recovery.report import Progress
 
-T = TypeVar("T")
 
 _PAGE_LENGTH: Final = 500
 _LOG_PAGE_SIZE_BYTES: Final = 1024 * 1024
 
 
-def pages_of(items: Iterable[T]) -> Iterator[list[T]]:
+def pages_of[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Splits items into lists that fit one statement."""
     remaining = iter(items)
     while page := list(islice(remaining, _PAGE_LENGTH)):
         yield page
 
 
-def counted(items: Iterable[T], label: str, progress: Progress) -> Iterator[T]:
+def counted[T](items: Iterable[T], label: str, progress: Progress) -> Iterator[T]:
     """Yields the items, and reports their number."""
     count = 0
     for page in pages_of(items):
@@ -105,7 +104,7 @@ def differences(
         other = next(present, None)
 
 
-def verify(original: Iterable[T], copy: Iterable[T], kind: str, progress: Progress) -> int:
+def verify[T](original: Iterable[T], copy: Iterable[T], kind: str, progress: Progress) -> int:
     """Checks that a copy equals its original, and returns the number of items.
 
     Raises:

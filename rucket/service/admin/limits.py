@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.state.regions.entities import EntityKind
 
-T = TypeVar("T")
 
 Scope = Literal["bucket", "user", "account"]
 
@@ -261,7 +260,7 @@ async def change_document(
     await retry_if_overtaken(attempt)
 
 
-async def put_attribute(
+async def put_attribute[T](
     context: ServiceContext,
     kind: EntityKind[T],
     user_id: str,
@@ -277,7 +276,7 @@ async def put_attribute(
     await commit_writes(context, kind.write(user_id, value), seen=(seen,))
 
 
-async def _change_attribute(
+async def _change_attribute[T](
     context: ServiceContext,
     kind: EntityKind[T],
     scope: Scope,
@@ -304,7 +303,7 @@ def _check_removal(settings: ServiceSettings, kind: EntityKind[Any], holder: Hol
         raise InvalidRequest(f"{refusal} You can change the limits without a restart.")
 
 
-def _page(
+def _page[T](
     settings: ServiceSettings, snapshot: Snapshot, kind: EntityKind[T], after: str
 ) -> tuple[list[tuple[Holder, T]], str]:
     """Returns the values after a canonical ID, and the last ID if more values may follow."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
 from rucket.state.rows import find_bucket, find_user, owner_prefix, prefix_end
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
-T = TypeVar("T")
 
 ROWS_PER_SLICE: Final = 200
 SLICES_MAX: Final = 100
@@ -78,7 +77,7 @@ async def search_account_names(
     return ordered[:limit], ordered[limit - 1] if len(ordered) > limit else ""
 
 
-async def _search(
+async def _search[T](
     context: ServiceContext,
     table: Table,
     prefix: bytes,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceError, InvalidRequest
 from rucket.ports.tasks import for_each_concurrently
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from rucket.ports.monitoring import Monitoring
     from rucket.service.context import GatewayContext, ServiceContext
 
-T = TypeVar("T")
 
 WAIT_S_MAX: Final = 5.0
 QUERIES_MAX: Final = 4
@@ -35,7 +34,7 @@ def monitoring_of(context: GatewayContext) -> Monitoring:
     return context.monitoring
 
 
-async def query_nodes(
+async def query_nodes[T](
     context: ServiceContext, nodes: Sequence[str], query: Callable[[str], T]
 ) -> dict[str, T]:
     """Runs a blocking query for each node, and omits the nodes that do not respond in time."""

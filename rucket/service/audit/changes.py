@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.json_lines import encode_line
 from rucket.ports.commits import Commits

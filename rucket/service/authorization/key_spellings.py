@@ -8,7 +8,7 @@ both spellings, while a grant applies only to the stored key.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Self
 
 from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.buckets.configurations import POLICY
@@ -45,10 +45,7 @@ class _Request(Protocol):
     def with_values(self, values: Mapping[str, str]) -> Self: ...
 
 
-_AccessT = TypeVar("_AccessT", bound=_Request)
-
-
-class Spelling(NamedTuple, Generic[_AccessT]):
+class Spelling[AccessT: _Request](NamedTuple):
     """A request with another spelling of its key or prefix.
 
     Attributes:
@@ -56,11 +53,13 @@ class Spelling(NamedTuple, Generic[_AccessT]):
             only an explicit Deny counts.
     """
 
-    access: _AccessT
+    access: AccessT
     needs_allow: bool
 
 
-def restricted_spellings(access: _AccessT, bucket: BucketInfo) -> list[Spelling[_AccessT]]:
+def restricted_spellings[AccessT: _Request](
+    access: AccessT, bucket: BucketInfo
+) -> list[Spelling[AccessT]]:
     """Returns the other spellings of a request that some statement restricts."""
     if not compatibility_of(bucket).strip_leading_slashes:
         return []
@@ -71,7 +70,7 @@ def restricted_spellings(access: _AccessT, bucket: BucketInfo) -> list[Spelling[
     policies = [(BUCKET_ARN_PREFIX, read_identity_policy(each.document)) for each in named]
     if POLICY in bucket.configurations:
         policies.append(("", read_policy(bucket.configurations[POLICY])))
-    found: list[Spelling[_AccessT]] = []
+    found: list[Spelling[AccessT]] = []
     for arn_prefix, policy in policies:
         for statement in policy.statements_for(access.action):
             is_deny = statement.effect is Effect.DENY
@@ -119,7 +118,9 @@ def _matches_with_slash(value: str, prefix: str, find: Lookup) -> bool:
     )
 
 
-def _denied_prefixes(access: _AccessT, statement: Statement) -> Iterator[Spelling[_AccessT]]:
+def _denied_prefixes[AccessT: _Request](
+    access: AccessT, statement: Statement
+) -> Iterator[Spelling[AccessT]]:
     for condition in statement.conditions:
         if condition.key.lower() != "s3:prefix" or condition.is_negated:
             continue

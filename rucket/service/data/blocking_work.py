@@ -8,7 +8,7 @@ cleanup waits for the task itself.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import DeviceHungError, OverloadedError
 
@@ -17,12 +17,11 @@ if TYPE_CHECKING:
 
     from rucket.ports.tasks import Promise, Task, Tasks
 
-T = TypeVar("T")
 
 CLEAN_UP_RETRY_S: Final = 5.0
 
 
-class BlockingWork(Generic[T]):
+class BlockingWork[T]:
     """A single call of `work`, which starts immediately in a worker thread.
 
     Args:
@@ -83,5 +82,5 @@ async def clean_up(tasks: Tasks, device: int, work: Callable[[], None]) -> None:
     while True:
         try:
             return await tasks.run_cacheable_on_device(device, work)
-        except (DeviceHungError, OverloadedError):
+        except DeviceHungError, OverloadedError:
             await tasks.sleep(CLEAN_UP_RETRY_S)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.buckets.configurations import ACL, OWNERSHIP, POLICY
 from rucket.model.buckets.declared_items import DeclaredGrants, DeclaredItems
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.service.identity.user_administration import NewAccessKey
     from rucket.state.regions.entities import EntityKind
 
-DeclaredLimits: TypeAlias = "Mapping[EntityKind[Any], object]"
+type DeclaredLimits = "Mapping[EntityKind[Any], object]"
 """The values of some of the `LIMIT_KINDS`."""
 
 

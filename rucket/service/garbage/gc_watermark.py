@@ -63,7 +63,7 @@ class StallDetector:
             return None
         try:
             await self._context.tasks.within(BARRIER_S_MAX, cluster.read_barrier())
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             return clock.monotonic_s() - self._current_s
         self._current_s = clock.monotonic_s()
         return None

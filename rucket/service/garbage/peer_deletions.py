@@ -31,6 +31,6 @@ async def permit_peer_deletion(
         return permit
     try:
         await context.tasks.within(BARRIER_S_MAX, context.cluster.read_barrier())
-    except (OperatingError, TimeoutError):
+    except OperatingError, TimeoutError:
         return blob_deletion.permit_peer_request(None, blob_ids)
     return await context.index.look_up(blob_deletion.permit_peer_request, blob_ids)

@@ -176,7 +176,7 @@ class HealthChecks:
             return False
         try:
             view = await context.tasks.within(_TIMEOUT_S, context.cluster.view())
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             return False
         return view.database is not None and bool(view.database.commit_error)
 

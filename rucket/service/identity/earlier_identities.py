@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, cast, override
 
 from rucket.model.errors import AccessDenied
 from rucket.ports.index import IndexReader
@@ -27,8 +25,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.state.grants.disputed_rows import Choice
 
-T = TypeVar("T")
-
 
 class _EarlierIndex(IndexReader):
     def __init__(self, rows: EarlierRows) -> None:
@@ -39,7 +35,7 @@ class _EarlierIndex(IndexReader):
         return nullcontext(cast("ReadSnapshot", self._rows))  # Identities are never grouped.
 
 
-def in_earlier_states(
+def in_earlier_states[T](
     context: ServiceContext, snapshot: Snapshot, find: Callable[[ServiceContext], T]
 ) -> list[tuple[T, int]]:
     """Returns the result of `find` in each state, with the timestamp at which that state began.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.policy.requester import Requester
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
@@ -18,12 +18,11 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.service.identity.identities import Policies
 
-T = TypeVar("T")
 
 BUILT_IN_PREFIX = "arn:aws:iam::aws:policy/"
 
 
-def cached(context: ServiceContext, key: Hashable, find: Callable[[Snapshot], T]) -> T:
+def cached[T](context: ServiceContext, key: Hashable, find: Callable[[Snapshot], T]) -> T:
     """Runs `find`, or returns its earlier result if no user, key or entity has changed since."""
     return context.index.read(lambda snapshot: context.identities.get(snapshot, key, find))
 

@@ -7,9 +7,7 @@ with small buffers, and the rest of the memory remains for other uploads.
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.service.data.upload_memory import UploadMemory
 

@@ -10,7 +10,7 @@ Every change to a limit advances the authorization epoch, and thereby changes th
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.model.errors import SlowDown
 from rucket.service.limits.applicable_limits import (
@@ -45,7 +45,7 @@ _CACHED_MAX: Final = 16_384
 _PRIVATE_SET_COUNT: Final = 64
 _UNCHECKED: Final = -1
 
-TenantKey: TypeAlias = tuple[str | None, str, str]
+type TenantKey = tuple[str | None, str, str]
 """A bucket's name, and the requester's `share_name` and `canonical_id`."""
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.model.errors import MalformedPolicy
 from rucket.model.names import BUCKET_ARN_PREFIX
@@ -28,7 +28,7 @@ from rucket.service.minio.key_translation import KeyTranslation
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-Statement: TypeAlias = dict[str, Any]
+type Statement = dict[str, Any]
 
 DOCUMENT_SIZE_BYTES_MAX: Final = 20 * 1024
 """MinIO's size limit for a policy. It also bounds the time that a translation takes."""

@@ -241,7 +241,7 @@ class LiveEvents:
             return
         try:
             await cluster.read_barrier()
-        except (OperatingError, S3Error):
+        except OperatingError, S3Error:
             if now_s() - self._confirmed_s >= _ISOLATED_S_MAX:
                 raise
         else:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, cast, override
 
 from rucket.ports.commits import Commits
 from rucket.state import commands
@@ -18,13 +16,12 @@ if TYPE_CHECKING:
     from rucket.model.buckets.notifications import EventOrigin
     from rucket.model.records import Record
 
-T = TypeVar("T")
 
 EVENT_ORIGIN: Final[ContextVar[EventOrigin | None]] = ContextVar("event_origin", default=None)
 """The request or job to which the current task's commits are attributed."""
 
 
-async def caused_by(origin: EventOrigin | None, work: Awaitable[T]) -> T:
+async def caused_by[T](origin: EventOrigin | None, work: Awaitable[T]) -> T:
     """Awaits `work`, and attributes the changes that it commits to `origin`."""
     before = EVENT_ORIGIN.get()
     EVENT_ORIGIN.set(origin)

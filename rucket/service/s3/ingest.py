@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
@@ -54,7 +54,6 @@ if TYPE_CHECKING:
     from rucket.service.data.upload_memory import UploadMemory
     from rucket.service.encryption.chunks import StreamSealer
 
-C = TypeVar("C", bound="Record")
 
 BUFFER_SIZE_BYTES = 1024 * 1024
 SMALL_SIZE_BYTES_MAX = UNCOUNTED_BYTES_MAX
@@ -309,7 +308,7 @@ async def commit_new_blobs(context: ServiceContext, command: Record, content: Co
 
 
 @contextmanager
-def committing(context: ServiceContext, command: C, content: Content) -> Iterator[C]:
+def committing[C: "Record"](context: ServiceContext, command: C, content: Content) -> Iterator[C]:
     """Yields the command for the caller to commit, with a timestamp that predates its new blobs.
 
     Once the `with` block exits, the index might reference the blobs, so `discard` will no longer

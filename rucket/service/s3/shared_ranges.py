@@ -65,7 +65,7 @@ async def fills_its_blobs(context: ServiceContext, content: Content) -> bool:
                 size_bytes = await BlockingWork(
                     context.tasks, "open blob", device, measure
                 ).result()
-            except (FileNotFoundError, CorruptionError):
+            except FileNotFoundError, CorruptionError:
                 return False
         remaining_bytes -= size_bytes
         if remaining_bytes < 0:

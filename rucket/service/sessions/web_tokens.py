@@ -75,7 +75,7 @@ def _public_key(entry: object) -> PublicKey | None:
     public = {name: entry[name] for name in _PUBLIC_MEMBERS if name in entry}
     try:
         key = jwt.PyJWK(public, algorithms[0]).key
-    except (jwt.PyJWTError, ValueError, TypeError):
+    except jwt.PyJWTError, ValueError, TypeError:
         return None
     if entry["kty"] == "RSA" and key.key_size not in _RSA_BITS:
         return None

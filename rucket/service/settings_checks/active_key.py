@@ -8,10 +8,9 @@ if necessary. This covers every writer: uploads, copies, other regions and resto
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.ports.commits import Commits

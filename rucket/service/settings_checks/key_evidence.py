@@ -97,7 +97,7 @@ class KmsKeyTrial:
         try:
             encoded = encryption_of_row(table, value)
             record = None if encoded is None else decode_encryption_record(encoded)
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             return  # A damaged row is no evidence about a key.
         if record is None or record.method != SSE_KMS or record.kms_key_id != name:
             return

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import OperatingError, ServiceUnavailable
 from rucket.model.feature_versions import SHARED_SETTINGS_VERSION

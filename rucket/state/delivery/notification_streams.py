@@ -119,7 +119,7 @@ def activate_stored_rules(transaction: Transaction, entry: LogEntry) -> None:
 def _create_positions(transaction: Transaction, active_rules: BucketRules, entry: LogEntry) -> None:
     try:
         targets = sorted({rule.target for rule in active_rules.rules})
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return  # An unreadable document must not stop the node. Delivery reports it.
     for target in targets:
         if stream_position(transaction, STREAM_PREFIX + target) is None:

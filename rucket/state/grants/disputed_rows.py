@@ -6,10 +6,9 @@ is such a request too (`rucket.state.declarations`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.ports.index import Snapshot, Table
 from rucket.state.declarations import DECLARED_LIMIT, values_by_owner

@@ -10,7 +10,7 @@ A *policy ID* is the ID of a managed policy's record, or the ARN of a built-in p
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.records import Hlc, Record
 from rucket.state.regions.entities import (
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import Entity
     from rucket.ports.index import Snapshot
-
-T = TypeVar("T")
 
 
 @enum.unique
@@ -100,7 +98,7 @@ class PolicyVersion(Record, frozen=True):
         return f"{self.number}.{self.nonce}"
 
 
-def iam_kind(
+def iam_kind[T](
     number: int,
     name: str,
     key_parts: tuple[str] | tuple[str, str],
@@ -198,7 +196,7 @@ def entities_to_replicate(snapshot: Snapshot, entity: Entity) -> list[Entity]:
     return [*facts_of_record(snapshot, entity.key.owner), entity]
 
 
-def values_of(snapshot: Snapshot, kind: EntityKind[T], owner: str) -> dict[str, T]:
+def values_of[T](snapshot: Snapshot, kind: EntityKind[T], owner: str) -> dict[str, T]:
     """Returns an owner's decoded values for one entity kind, ordered by name."""
     return {
         entity.key.name: kind.codec.decode(entity.value)

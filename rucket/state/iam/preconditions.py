@@ -6,7 +6,7 @@ accepted, so that usage can be brought back under the quota.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.errors import (
     ConcurrentModification,
@@ -39,8 +39,6 @@ if TYPE_CHECKING:
     from rucket.state.iam.lookups import ResolvedRecord
     from rucket.state.regions.entities import EntityKind
 
-T = TypeVar("T")
-
 
 def rejection_of(check: Callable[[], None]) -> Rejected | None:
     """Runs a precondition check, and converts any S3 error into a `Rejected` result."""
@@ -59,7 +57,7 @@ class _Writes:
         self.owner_id = owner_id
         self._writes = writes
 
-    def values_for(self, kind: EntityKind[T]) -> dict[str, T | None]:
+    def values_for[T](self, kind: EntityKind[T]) -> dict[str, T | None]:
         """Returns the values that the command writes for one entity kind, by name.
 
         A value of None is a deletion.
@@ -70,7 +68,9 @@ class _Writes:
             if write.key.kind == kind.number
         }
 
-    def before_and_after(self, *entity_kinds: EntityKind[T]) -> tuple[dict[str, T], dict[str, T]]:
+    def before_and_after[T](
+        self, *entity_kinds: EntityKind[T]
+    ) -> tuple[dict[str, T], dict[str, T]]:
         """Returns the values of the given entity kinds before and after the command, by name.
 
         The kinds must not share any names. Both results are empty if the command writes none of

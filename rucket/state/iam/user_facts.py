@@ -7,7 +7,7 @@ code calls these attributes *facts*. The row in USERS is derived from them
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
 
-T = TypeVar("T")
 
 POLICIES_SIZE_BYTES_MAX: Final = 20 * 1024
 """The limit on the total size of a user's inline policies. AWS allows 2,048 characters."""
@@ -95,7 +94,7 @@ USER_ATTACHMENT: Final = iam_kind(43, "user-attachment", (_USER, "policy_id"), b
 MEMBERSHIP: Final = iam_kind(44, "user-membership", (_USER, "group_id"), bool)
 
 
-def _limit_kind(number: int, name: str, value_type: type[T]) -> EntityKind[T]:
+def _limit_kind[T](number: int, name: str, value_type: type[T]) -> EntityKind[T]:
     codec, version = Codec(value_type), TENANT_LIMITS_VERSION
     return EntityKind(number, name, (_USER,), codec, latest_or_present, version, repeat_rule=always)
 

@@ -138,7 +138,7 @@ class BlobUserSearch:
     def _examine(self, snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> None:
         try:
             row = read_full_row(snapshot, table, key, value)
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             self.has_unreadable_rows = True
             return
         user: BlobUser | None = None
@@ -177,6 +177,6 @@ def _bucket_name(snapshot: Snapshot, bucket_id: int) -> str:
                 if bucket.bucket_id == bucket_id:
                     return bucket.name
             position = rows[-1][0] + b"\0"
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         pass
     return f"(bucket {bucket_id})"

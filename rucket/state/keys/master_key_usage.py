@@ -85,7 +85,7 @@ def master_key_of(record: bytes | None) -> bytes | None:
         return None
     try:
         decoded = decode_encryption_record(record)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return None
     return decoded.key_id if decoded.method == SSE_S3 else None
 

@@ -14,7 +14,7 @@ import json
 import struct
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.ports.index import Table
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.index import Snapshot, Transaction
-
-T = TypeVar("T")
 
 
 ENTITY: Final = Codec(Entity)
@@ -70,7 +68,7 @@ def never(_value: object) -> bool:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class EntityKind(Generic[T]):
+class EntityKind[T]:
     """Declares an entity kind.
 
     Attributes:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.entities import Entity, EntityWrite
 from rucket.model.errors import InvalidRequest
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from rucket.state.commands import MergeEntities, PutEntities
     from rucket.state.entity_kinds import View
 
-E = TypeVar("E", Entity, EntityWrite)
 
 UNSTORABLE: Final = Rejected(
     InvalidRequest.code,
@@ -81,7 +80,9 @@ def are_storable(snapshot: Snapshot, entities: Sequence[Entity | EntityWrite]) -
     return all(is_storable(entity, version) for entity in entities)
 
 
-def _by_view_and_owner(entities: Sequence[E]) -> list[tuple[View | None, list[E]]]:
+def _by_view_and_owner[E: (Entity, EntityWrite)](
+    entities: Sequence[E],
+) -> list[tuple[View | None, list[E]]]:
     groups: dict[tuple[View | None, str], list[E]] = {}
     for entity in entities:
         groups.setdefault((VIEWS.get(entity.key.kind), entity.key.owner), []).append(entity)

@@ -117,7 +117,7 @@ def probe_blob(target: BackupTarget, blob_id: BlobId, listed_count: int = 0) -> 
         for number in range(max(1, listed_count), count):
             name = _name_of(blob_id, number)
             _read_header(name, target.read(name, _HEADER.size))
-    except (FileNotFoundError, CorruptionError):
+    except FileNotFoundError, CorruptionError:
         return 0
     return count
 

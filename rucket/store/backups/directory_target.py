@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from contextlib import closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model import layout
 from rucket.model.errors import BackupTargetError
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer, Disk
 
 _LOCK: Final = "LOCK"
-
-T = TypeVar("T")
 
 
 class DirectoryTarget:
@@ -71,7 +69,9 @@ class DirectoryTarget:
             for name in self._list(f"{BLOBS}/{shard}", layout.BACKUP_PIECES):
                 yield ListedFile(f"{BLOBS}/{shard}/{name}", None)
 
-    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+    def for_each[T](
+        self, items: Iterable[T], work: Callable[[T], object], concurrency: int
+    ) -> None:
         """See `BackupTarget.for_each`. A disk has no round trips to hide."""
         del concurrency
         for item in items:

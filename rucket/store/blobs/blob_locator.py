@@ -216,7 +216,7 @@ class BlobLocator:
         try:
             with self._table.waiting_for(number, writes=False):
                 self._table.devices[number].blobs.open(blob_id).close()
-        except (FileNotFoundError, DeviceError):
+        except FileNotFoundError, DeviceError:
             return False
         except OperatingError:
             pass

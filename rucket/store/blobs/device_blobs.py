@@ -10,9 +10,7 @@ have been extracted from its segment, or may have a format 1 ID that only resemb
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket import blob_deletion
 from rucket.model.errors import CorruptionError, DeviceError
@@ -277,7 +275,7 @@ def read_bulk(
                         break
                     body = reader.read(0, size_bytes)
                     total_bytes += size_bytes
-        except (CorruptionError, FileNotFoundError):
+        except CorruptionError, FileNotFoundError:
             pass
         except DeviceError as error:
             if error.is_inconclusive:

@@ -11,9 +11,7 @@ tell such files apart.
 from __future__ import annotations
 
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import CorruptionError, DeviceError
 
@@ -58,7 +56,7 @@ class FailoverReader:
         """See `BlobReader.read`."""
         try:
             return self._reader.read(offset, size_bytes)
-        except (CorruptionError, DeviceError):
+        except CorruptionError, DeviceError:
             if not self._switch_to_copy():
                 raise
             return self._reader.read(offset, size_bytes)
@@ -67,7 +65,7 @@ class FailoverReader:
         """See `BlobReader.read_cached`."""
         try:
             return self._reader.read_cached(offset, size_bytes)
-        except (CorruptionError, DeviceError):
+        except CorruptionError, DeviceError:
             return None  # `read` will find a copy or raise the error.
 
     def close(self) -> None:

@@ -19,9 +19,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Final, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import (
     ClusterRequiredError,
@@ -71,8 +69,6 @@ if TYPE_CHECKING:
     from rucket.store.blobs.devices.blob_device import AdoptingBlobs, BlobDevice
     from rucket.store.blobs.devices.device_flags import DeviceFlags
     from rucket.store.blobs.placement import ReportedClasses
-
-T = TypeVar("T")
 
 
 _SLOT_REFUSALS: Final = (DeviceUnavailableError, StorageFullError)
@@ -196,7 +192,7 @@ class NodeBlobs(Blobs):
             with contextlib.closing(reader):
                 data = reader.read(0, min(size_bytes, reader.size_bytes)) if size_bytes else b""
                 return BlobHead(reader.size_bytes, data)
-        except (CorruptionError, FileNotFoundError):
+        except CorruptionError, FileNotFoundError:
             return None
         except DeviceError as error:
             if error.is_inconclusive:
@@ -366,7 +362,7 @@ class NodeBlobs(Blobs):
         finally:
             writer.abort()  # This does nothing to a finished blob.
 
-    def _write_to_replica_device(
+    def _write_to_replica_device[T](
         self,
         blob_id: BlobId,
         size_bytes: int,
@@ -416,7 +412,7 @@ class NodeBlobs(Blobs):
                 except DeviceError as error:
                     self._table.record_error(number, error)
 
-    def _write_with_failover(
+    def _write_with_failover[T](
         self,
         serving: set[int],
         size_bytes_expected: int | None,
@@ -547,7 +543,7 @@ class NodeBlobs(Blobs):
                 if error.is_inconclusive:
                     raise
                 headers[number] = UNREADABLE
-            except (FileNotFoundError, OperatingError):
+            except FileNotFoundError, OperatingError:
                 pass
         return headers
 

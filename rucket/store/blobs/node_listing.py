@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import (
     DeviceError,
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from rucket.store.blobs.devices.blob_device import BlobDevice
     from rucket.store.blobs.devices.device_table import DeviceTable
     from rucket.store.blobs.listing import ListedBlob
-
-T = TypeVar("T")
 
 
 class NodeListing:
@@ -63,7 +61,7 @@ class NodeListing:
                 listings.append(list(padded) if device.is_draining else padded)
             yield from zip(batch, merge_groups(listings), strict=True)
 
-    def _until_lost(self, device: BlobDevice, listing: Iterator[T]) -> Iterator[T]:
+    def _until_lost[T](self, device: BlobDevice, listing: Iterator[T]) -> Iterator[T]:
         """Yields the items of a device's listing. Ends early if the device has disappeared."""
         if device.is_old:
             return

@@ -116,7 +116,7 @@ class FileQuarantine:
         try:
             with contextlib.closing(self._disk.open(path)) as file:
                 self._blobs.files.link_damaged(file, path, blob_id)
-        except (FileNotFoundError, CorruptionError):
+        except FileNotFoundError, CorruptionError:
             return False
         return True
 
@@ -213,7 +213,7 @@ def _is_intact(store: BlobSource, blob_id: BlobId) -> bool | None:
                 reader.read(offset, min(_READ_SIZE_BYTES, reader.size_bytes - offset))
     except CorruptionError:
         return False
-    except (FileNotFoundError, DeviceError):
+    except FileNotFoundError, DeviceError:
         return None
     return True
 

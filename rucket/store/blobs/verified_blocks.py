@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.encoding.crc32c import continue_crc32c, crc32c
 from rucket.model.errors import CorruptionError
@@ -11,9 +11,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.ports.disk import Buffer, File
-
-
-Data = TypeVar("Data", bytes, "Buffer")
 
 
 def block_checksums(data: Buffer, block_size_bytes: int) -> tuple[int, ...]:
@@ -109,7 +106,7 @@ class VerifiedBlocks:
         end = -(-(offset + size_bytes) // block) * block
         return offset // block * block, min(end, self.size_bytes)
 
-    def verify_and_slice(
+    def verify_and_slice[Data: (bytes, "Buffer")](
         self, data: Data, first: int, end: int, offset: int, size_bytes: int
     ) -> Data:
         """Verifies the checksums of whole blocks, and returns the requested range from them.

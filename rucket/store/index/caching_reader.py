@@ -17,9 +17,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from operator import methodcaller
-from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NoReturn, override
 
 from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.ports.index import (
@@ -39,7 +37,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import FullRow, IndexDiskUsage, ReadSet, ReadSnapshot, Row, Snapshot
     from rucket.store.index.row_versions import RowVersions
 
-T = TypeVar("T")
 
 SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 _ROW_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
@@ -50,7 +47,7 @@ _OVERHEAD_BYTES: Final = 400
 
 _TABLES_WITH_CACHED_ABSENCE: Final = frozenset({Table.META, Table.STREAMS})
 
-_Entry: TypeAlias = tuple[int, int, bytes | None, bytes | None]
+type _Entry = tuple[int, int, bytes | None, bytes | None]
 """A cached row, as a tuple of four fields. The first is the position of the shared counter that
 tracks changes to the row. The second is the newest transaction number at load time. The third is
 the value, or None if the row does not exist. The fourth is the attachment, or None if it was not
@@ -95,7 +92,7 @@ class CachingIndexReader(IndexReader):
         return self._index.disk_usage()
 
     @override
-    def read(self, find: Callable[[Snapshot], T]) -> T:
+    def read[T](self, find: Callable[[Snapshot], T]) -> T:
         """See `IndexReader.read`."""
         try:
             return find(self._rows)
@@ -243,7 +240,7 @@ class _RecordingReader(RecordingReader):
         return True
 
     @override
-    def read(self, find: Callable[[Snapshot], T]) -> T:
+    def read[T](self, find: Callable[[Snapshot], T]) -> T:
         return find(self)
 
     @override

@@ -13,9 +13,7 @@ reads on the loop, such as blob reads, do not trigger offloading.
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.ports.index import ColdPageError, IndexReader
 
@@ -28,7 +26,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot, Snapshot, Table
     from rucket.store.index.sqlite_index import SqliteIndexReader
 
-T = TypeVar("T")
 
 COLD_PERIOD_S = 5.0
 """The index counts as cached after this many seconds without a disk read."""
@@ -62,7 +59,7 @@ class OffloadingIndexReader:
         """Wraps an index reader for the event loop, so that its disk reads are detected."""
         return _WatchedReader(index, self)
 
-    def read(self, find: Callable[[ReadSnapshot], T]) -> T:
+    def read[T](self, find: Callable[[ReadSnapshot], T]) -> T:
         """See `OffloadingReader.read`."""
         reader: SqliteIndexReader | None = getattr(self._thread_local, "reader", None)
         if reader is None:
@@ -140,7 +137,7 @@ class _WatchedResidentReader(IndexReader):
         return self._index.snapshot()
 
     @override
-    def read(self, find: Callable[[Snapshot], T]) -> T:
+    def read[T](self, find: Callable[[Snapshot], T]) -> T:
         return self._watch(lambda: self._index.read(find))
 
     @override
@@ -151,7 +148,7 @@ class _WatchedResidentReader(IndexReader):
     def get_all(self, table: Table, keys: Sequence[bytes]) -> list[bytes | None]:
         return self._watch(self._index.get_all, table, keys)
 
-    def _watch(self, look_up: Callable[..., T], *arguments: object) -> T:
+    def _watch[T](self, look_up: Callable[..., T], *arguments: object) -> T:
         try:
             return look_up(*arguments)
         except ColdPageError:

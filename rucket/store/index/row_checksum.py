@@ -53,7 +53,7 @@ def verified_value(table: Table, key: bytes, stored: bytes) -> bytes:
     try:
         if continue_crc32c(key + stored, seed) == _RESIDUES[len(key)]:
             return stored[:-CHECKSUM_SIZE_BYTES]
-    except (TypeError, IndexError):
+    except TypeError, IndexError:
         pass  # `_verified` identifies the fault.
     return _verified(table, key, b"", stored, seed)
 
@@ -94,13 +94,13 @@ def _verified(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int
     try:
         if continue_crc32c(key + binding + stored, seed) == _RESIDUES[len(key)]:
             return stored[: -_CRC.size]
-    except (TypeError, IndexError):
+    except TypeError, IndexError:
         pass  # The data is not bytes, or the key is too long. The slow path decides.
     try:
         content = stored[: -_CRC.size]
         checksum = crc32c(content, crc32c(key + binding, seed)) ^ len(key)
         matches = _CRC.unpack_from(stored, len(content))[0] == checksum
-    except (TypeError, struct.error):
+    except TypeError, struct.error:
         raise _corrupt_row(table, key, "is malformed") from None
     if not matches or not isinstance(key, bytes):
         raise _corrupt_row(table, key, "has a checksum mismatch")

@@ -20,10 +20,9 @@ import logging
 import posixpath
 import sys
 from contextlib import closing, contextmanager, suppress
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, cast, override
 
 import apsw
-from typing_extensions import override
 
 from rucket.model.algorithms.cache_scale import CACHE_SCALE
 from rucket.model.errors import (
@@ -653,7 +652,7 @@ class SqliteIndex(Index):
                     return self._punch_free_pages()
                 self._compact()
                 return True  # The next checkpoint truncates the file.
-        except (StorageFullError, apsw.BusyError):
+        except StorageFullError, apsw.BusyError:
             return False
 
     def _punch_free_pages(self) -> bool:

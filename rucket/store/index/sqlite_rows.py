@@ -16,9 +16,7 @@ from __future__ import annotations
 
 from itertools import islice
 from operator import lt
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.ports.index import FullRow, KeyGrouping, ReadSnapshot, Row, Table, Transaction
@@ -129,7 +127,7 @@ _DELETE_RANGE = {
 
 def _check_order(table: Table, start: bytes, keys: list[bytes]) -> None:
     # Damaged pages can duplicate or omit rows even though every row has a valid checksum.
-    if keys and (keys[0] < start or not all(map(lt, keys, islice(keys, 1, None)))):
+    if keys and (keys[0] < start or not all(map(lt, keys, islice(keys, 1, None), strict=False))):
         raise CorruptionError(
             f"the table {table.name}", f"the rows after key {start!r} are out of order"
         )
@@ -172,7 +170,7 @@ class SqliteRows(ReadSnapshot, Transaction):
     ) -> list[Row]:
         behind = prefix_end(grouping.delimiter)
         assert behind is not None, "a prefix that consists only of 0xFF bytes has no upper bound"
-        values = {
+        values: dict[str, bytes | int] = {
             "start": start,
             "stop": stop,
             "mark": grouping.delimiter,
@@ -264,7 +262,7 @@ class SqliteRows(ReadSnapshot, Transaction):
             for stored, rowid, attachment in self._execute(_FIND_OVERFLOW[table], (key,)):
                 verified_attachment(table, key, stored, attachment)
                 return int(rowid)
-        except (CorruptRowError, UnicodeDecodeError):
+        except CorruptRowError, UnicodeDecodeError:
             pass
         return None
 

@@ -76,7 +76,7 @@ def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -
         try:
             block = read_segment_bytes(disk, posixpath.join(directory, successor), BLOCK_SIZE_BYTES)
             next_header = decode_segment_header(block, successor)
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             next_header = None  # The damage is reported when the successor is read.
     scan = _parse_segment(path, name, read_segment_bytes(disk, path), next_header)
     for _ in range(_READS_MAX - 1):

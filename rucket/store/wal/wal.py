@@ -26,9 +26,7 @@ import math
 from bisect import bisect_right
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NamedTuple, override
 
 from rucket.model.errors import (
     CorruptionError,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from starlette.responses import Response
@@ -13,10 +13,8 @@ from rucket.model.records import UNDECODABLE
 
 JSON: Final = "application/json"
 
-T = TypeVar("T")
 
-
-def decode_document(body: bytes, record_type: type[T]) -> T:
+def decode_document[T](body: bytes, record_type: type[T]) -> T:
     """Decodes a JSON request body into `record_type`.
 
     Raises:

@@ -165,6 +165,6 @@ def _parse_leniently(text: str) -> int | None:
                 parsed = parsed.replace(tzinfo=UTC)
             # The conversion to UTC can move the year out of range.
             return int(parsed.astimezone(UTC).timestamp() * _SECOND_MS)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             continue
     return None

@@ -11,9 +11,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.algorithms.health import HEARTBEAT_S
 from rucket.model.encoding.crc32c import crc32c
@@ -428,7 +426,7 @@ class ServedLink(ServingHandler, BulkHandler):
                 return None if data is None else (reader.size_bytes, data)
             finally:
                 reader.close()
-        except (OperatingError, OSError):
+        except OperatingError, OSError:
             return None
 
     async def _read_from_device(self, request: Read, span: Span) -> None:

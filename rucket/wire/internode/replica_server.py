@@ -17,7 +17,7 @@ from __future__ import annotations
 import itertools
 import re
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -79,7 +79,6 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import ReplicaStore
     from rucket.ports.tasks import Tasks
 
-T = TypeVar("T")
 
 BLOB_SIZE_BYTES_MAX: Final = 6 * 1024**3
 """The maximum size of a blob. It exceeds the size of the largest request body after encryption."""
@@ -254,7 +253,7 @@ class ReplicaApp:
 
     # --- queries
 
-    async def _map_by_device(
+    async def _map_by_device[T](
         self, blob_ids: Sequence[BlobId], work: Callable[[list[BlobId]], list[T]]
     ) -> list[T]:
         """Runs `work` on each device's threads and returns the result for each blob."""

@@ -6,7 +6,7 @@ same permission checks as Rucket's IAM and admin APIs.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from rucket.wire.iam.subjects import Keys, Subject
     from rucket.wire.s3.protocol.operation import S3Request
 
-T = TypeVar("T")
 
 LIST_ITEMS_MAX = 50_000
 """The maximum number of items in a listing. MinIO's API has no pagination."""
@@ -82,7 +81,7 @@ class AdminCall:
         """Returns the distinct values of a query parameter that may be repeated."""
         return list(dict.fromkeys(filter(None, self.request.query.get_all(name))))
 
-    def document(self, document_type: type[T]) -> T:
+    def document[T](self, document_type: type[T]) -> T:
         """Decodes the JSON body. As in Go, a field with the value null counts as absent."""
         fields = decode_document(self.body, dict[str, msgspec.Raw])
         present = {name: value for name, value in fields.items() if bytes(value) != b"null"}

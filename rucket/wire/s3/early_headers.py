@@ -33,7 +33,7 @@ async def early_headers(
     """Returns the headers of a successful response, or None if they are not known yet."""
     try:
         return await _predict(request, context, operation)
-    except (S3Error, OperatingError, TimeoutError):
+    except S3Error, OperatingError, TimeoutError:
         return None  # The operation reports its own errors.
 
 

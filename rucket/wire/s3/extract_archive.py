@@ -11,10 +11,9 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, OperationNotImplemented, S3Error

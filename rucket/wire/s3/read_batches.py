@@ -6,20 +6,19 @@ no admission slot, because they wait about as long as they would in their socket
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.tasks import Tasks
 
-T = TypeVar("T")
 
 READ_COUNT_MAX: Final = 32
 _SKIPPED_COUNT_MAX: Final = 31
 
 
-class ReadBatches(Generic[T]):
+class ReadBatches[T]:
     """The next batch of a gateway process.
 
     Args:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -23,7 +23,7 @@ _ENTRY_OVERHEAD_BYTES: Final = 1536
 _ITEM_OVERHEAD_BYTES: Final = 200
 """Python's memory overhead for each header, row or condition of an entry."""
 
-CacheKey: TypeAlias = tuple[str | bytes | None, ...]
+type CacheKey = tuple[str | bytes | None, ...]
 
 
 class CachedResponse(msgspec.Struct, frozen=True):

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from rucket.ports.asgi import HeaderPairs
 from rucket.wire.s3.exchange import REQUEST_ID, add_content_length, encode_response_headers
 from rucket.wire.s3.protocol.operation import S3Response
 
-RenderHead: TypeAlias = Callable[[int, HeaderPairs, bytes], bytes]
+type RenderHead = Callable[[int, HeaderPairs, bytes], bytes]
 """Serializes a status, the headers and the date line, which directly follows the status line."""
 
 _REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "

@@ -7,13 +7,13 @@ joins a barrier that is in flight, but waits for the next one.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import Cluster
     from rucket.ports.tasks import Tasks
 
-Waiter: TypeAlias = Callable[[Exception | None], None]
+type Waiter = Callable[[Exception | None], None]
 """Receives the barrier's error, or None if the index is up to date. It must not raise."""
 
 SPACING_S: Final = 0.002

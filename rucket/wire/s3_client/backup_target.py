@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import BackupTargetError, S3Error
 from rucket.ports.backup_target import BLOBS, ListedFile, folder_layout
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from rucket.wire.s3_client.peer import S3Peer
     from rucket.wire.xml.reader import Element
 
-T = TypeVar("T")
 
 _EXTENSIONS_AT_ONCE: Final = 64
 
@@ -101,7 +100,9 @@ class S3BackupTarget:
         """See `BackupTarget.list_blob_files`."""
         return self._list(BLOBS)
 
-    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+    def for_each[T](
+        self, items: Iterable[T], work: Callable[[T], object], concurrency: int
+    ) -> None:
         """See `BackupTarget.for_each`."""
         remaining, mutex = iter(items), self._threads.lock()
         errors: list[Exception] = []

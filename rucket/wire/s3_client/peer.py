@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.ports.http_peer import PeerLostError, PeerRequest, UnencodableRequestError
 from rucket.service.bucket_replication.targets import (
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from rucket.ports.http_peer import HttpPeer, PeerCall, PeerResponse
     from rucket.ports.tasks import Tasks
 
-T = TypeVar("T")
 
 RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
 _READ_STATUSES: Final = frozenset({200, 206})
@@ -157,11 +156,11 @@ class S3Peer:
         target = f"{path}?{parameters}" if parameters else path
         return PeerRequest(method, target, request_headers, size_bytes)
 
-    async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         return await self.tasks.run_blocking(_with_target_errors, work, *arguments)
 
 
-def _with_target_errors(work: Callable[..., T], *arguments: Any) -> T:
+def _with_target_errors[T](work: Callable[..., T], *arguments: Any) -> T:
     """Calls `work` and converts connection errors to replication target errors."""
     try:
         return work(*arguments)

@@ -383,7 +383,7 @@ class RemoteTarget:
         """Removes an upload or a version that this transfer has just created."""
         try:
             await self.peer.request("DELETE", location.bucket, source.key, query)
-        except (TargetUnavailableError, ReplicaRefusedError):
+        except TargetUnavailableError, ReplicaRefusedError:
             return  # a lifecycle rule on the target can remove it
 
     async def _read_span(
@@ -454,7 +454,7 @@ async def _retention_of(replica: _Replica) -> Retention | None:
         found = parse_document(response.body, "Retention", RESPONSE_SIZE_BYTES_MAX)
         until_ms = parse_iso8601(found.optional_text("RetainUntilDate") or "")
         return Retention(found.optional_text("Mode") or "", until_ms or 0)
-    except (ReplicaRefusedError, S3Error):
+    except ReplicaRefusedError, S3Error:
         return None
 
 

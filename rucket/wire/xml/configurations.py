@@ -9,7 +9,7 @@ from __future__ import annotations
 import types
 import typing
 from functools import cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,7 +21,6 @@ from rucket.wire.xml.reader import Element, parse_document
 from rucket.wire.xml.writer import NAMESPACE, document
 
 CONFIGURATION_SIZE_BYTES_MAX = 1024 * 1024
-T = TypeVar("T", bound=Configuration)
 
 
 class _Field(NamedTuple):
@@ -32,7 +31,7 @@ class _Field(NamedTuple):
     preserves_whitespace: bool  # whether whitespace is significant
 
 
-def read_configuration(body: bytes, root: str, kind: type[T]) -> T:
+def read_configuration[T: Configuration](body: bytes, root: str, kind: type[T]) -> T:
     """Parses a request document into a configuration.
 
     Raises:

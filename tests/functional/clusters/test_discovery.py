@@ -34,7 +34,7 @@ def dns() -> Iterator[DnsServer]:
 def _takes(server: RucketProcess, key: str, body: bytes) -> bool:
     try:
         client_of(server).put_object(Bucket="found", Key=key, Body=body)
-    except (ClientError, BotoCoreError):
+    except ClientError, BotoCoreError:
         return False
     return True
 

@@ -84,7 +84,7 @@ def test_what_is_on_other_devices_is_read_and_written(tmp_path: Path) -> None:
         def read(key: str) -> bool:
             try:
                 body = client.get_object(Bucket="bucket", Key=key)["Body"].read()
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 return False
             return body == key.encode() * 10_000
 

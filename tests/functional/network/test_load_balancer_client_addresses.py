@@ -62,7 +62,7 @@ class Fronted:
     def is_ready(self) -> bool:
         try:
             return self.get(LOOPBACK, "/minio/health/ready")[0] == 200
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False
 
 

@@ -40,7 +40,7 @@ class _TlsServer(RucketProcess):
         try:
             connection.request("GET", "/minio/health/ready")
             return connection.getresponse().status == 200
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False
         finally:
             connection.close()

@@ -186,7 +186,7 @@ def test_the_haproxy_of_the_manual_returns_to_a_region_that_has_caught_up(region
                 busy.request("HEAD", "/minio/health/ready")
                 with busy.getresponse() as response:
                     return response.getheader("x-rucket-region")
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 busy.close()
                 return None
 

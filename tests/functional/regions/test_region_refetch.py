@@ -35,7 +35,7 @@ def _run(server, *arguments):
 def _get(s3, key, **options):
     try:
         return s3.get_object(Bucket="bucket", Key=key, **options)["Body"].read()
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return None
 
 

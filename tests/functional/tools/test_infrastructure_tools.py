@@ -273,7 +273,7 @@ def sent_and_read(sent: Any, read: Any) -> bool:
             name in read and sent_and_read(value, read[name]) for name, value in sent.items()
         )
     if isinstance(sent, list):
-        return len(sent) == len(read) and all(map(sent_and_read, sent, read))
+        return len(sent) == len(read) and all(map(sent_and_read, sent, read, strict=False))
     return bool(sent == read)
 
 

@@ -124,7 +124,12 @@ def too_narrow(checker: SafetyChecker, configured: Profile) -> str:
         coding = coding_of(blob_id)
         if slot_count_of(blob_id) > 1 and not checker.cluster_map.policy.is_per_disk:
             return f"{checker.describe(blob_id)} still has slots"
-        if wanted and coding and coding != wanted and all(map(operator.le, coding, wanted)):
+        if (
+            wanted
+            and coding
+            and coding != wanted
+            and all(map(operator.le, coding, wanted, strict=False))
+        ):
             return f"{checker.describe(blob_id)} is narrower than {wanted}"
     return ""
 

@@ -207,6 +207,6 @@ def _read_blob_file(file: _RawFile, path: str, blob_id: BlobId) -> dict[BlobId, 
         number = 0
         if coding is not None:
             number = coder_for(Profile(*coding)).parse_header(data[:HEADER_SIZE_BYTES]).number
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return {}
     return {blob_of(blob_id): Copy(number)}

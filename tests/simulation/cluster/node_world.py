@@ -6,9 +6,7 @@ import itertools
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog

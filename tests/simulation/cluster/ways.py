@@ -12,7 +12,7 @@ after, or never. Blob data passes through the production blob link (`tests.simul
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.errors import (
     DeviceError,
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from tests.simulation.cluster.node_world import NodeWorld
     from tests.simulator.process import Process
 
-T = TypeVar("T")
 
 _ARRIVES_WITHIN_S = (0.05, 3.0)
 _ARRIVES_ALL_THE_SAME_RATE = 0.2
@@ -140,7 +139,7 @@ class Way:
         """See `PeerState.mark_down`."""
         self._is_gone()
 
-    def _over_link(self, transfer: Callable[[InlineLink], T]) -> T:
+    def _over_link[T](self, transfer: Callable[[InlineLink], T]) -> T:
         return self._send_request(
             lambda _, own: transfer(InlineLink(self.name, own, self.is_fault_due))
         )
@@ -182,7 +181,7 @@ class Way:
         """See `BlobPeer.is_unhealthy`."""
         return self.is_unreachable
 
-    def _send_request(self, question: Callable[[NodeWorld, Any], T]) -> T:
+    def _send_request[T](self, question: Callable[[NodeWorld, Any], T]) -> T:
         """What the other node says, which a process there thinks about."""
         near = self._ways.node
         if self.is_unreachable or not self._is_reachable():
@@ -211,7 +210,7 @@ class Way:
     def _has_done(self, work: Callable[[NodeWorld, Any], None]) -> bool:
         try:
             self._send_request(work)
-        except (OperatingError, FileNotFoundError):
+        except OperatingError, FileNotFoundError:
             return False
         return True
 
@@ -288,7 +287,7 @@ class Way:
             )
         except DeviceUnavailableError:
             raise
-        except (DeviceError, FileNotFoundError):
+        except DeviceError, FileNotFoundError:
             return BlobHead(found, b"")
 
     def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> _Reading:

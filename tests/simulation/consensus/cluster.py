@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Callable, Coroutine, Iterator  # noqa: TC003 -- dataclasses read annotations
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from types import SimpleNamespace
@@ -314,7 +314,7 @@ class Node:
         try:
             await self._run(process)
             await process.failure
-        except (LogFailedError, RestartRequiredError, StorageFullError):
+        except LogFailedError, RestartRequiredError, StorageFullError:
             process.kill()
         except Exception as error:  # noqa: BLE001 -- whatever it is, it isn't to be
             if self.may_diverge and isinstance(error, DataDirectoryError):
@@ -452,7 +452,7 @@ class Node:
                         row = find_object(snapshot, BUCKET_ID, key)
                     operation.values = (None if row is None else row.etag,)
                     cluster.operations.append(operation)
-            except (OperatingError, TimeoutError):
+            except OperatingError, TimeoutError:
                 cluster.counts["unanswered"] += 1
                 continue
             operation.ended_s, operation.outcome = cluster.scheduler.now_s, OperationOutcome.DONE

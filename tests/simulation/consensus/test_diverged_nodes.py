@@ -154,7 +154,7 @@ async def _expect_no_service(tasks: SimulatedTasks, node: Node) -> None:
             raise DivergedError(f"{node.name} leads with a different history")
         try:
             await tasks.within(0.05, node.store.read_barrier())
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             await tasks.sleep(0.01)
         else:
             raise DivergedError(f"{node.name} serves a different history")

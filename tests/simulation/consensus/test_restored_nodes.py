@@ -252,7 +252,7 @@ def test_without_the_numbers_of_journals_a_write_is_lost(scenario: Any) -> None:
         deaf = Sabotage(patch=lambda: replaced(ConsensusState, "record_numbers", lambda *_: ()))
         try:
             run_scenario(seed, scenario, deaf)
-        except (ConsensusFailedError, AssertionError):
+        except ConsensusFailedError, AssertionError:
             return True
         return False
 

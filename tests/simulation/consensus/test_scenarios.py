@@ -613,7 +613,7 @@ def test_a_wrong_change_of_voters_is_found(
     def is_found(seed: int) -> bool:
         try:
             run_scenario(seed, scenario, planted, node_count=node_count)
-        except (ConsensusFailedError, AssertionError):
+        except ConsensusFailedError, AssertionError:
             return True
         return False
 

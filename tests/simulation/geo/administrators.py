@@ -64,7 +64,7 @@ class Administrator:
                 self.counts[await self._change(gateway)] += 1
             except S3Error:
                 self.counts["user change refused"] += 1
-            except (CommitUnknownError, ConnectionLostError, OperatingError, OverloadedError):
+            except CommitUnknownError, ConnectionLostError, OperatingError, OverloadedError:
                 self.counts["user change failed"] += 1
 
     async def _change(self, gateway: ServiceContext) -> str:

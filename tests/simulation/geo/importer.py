@@ -143,7 +143,7 @@ class Importer:
                 )
                 if response.status != 503:
                     return response
-            except (ConnectionLostError, TimeoutError):
+            except ConnectionLostError, TimeoutError:
                 self._counts["import retried"] += 1
             await self._tasks.sleep(0.5)
         raise ImportBrokenError(f"{method} {key}?{query} never got a response")

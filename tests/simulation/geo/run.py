@@ -286,7 +286,7 @@ class _Run:
             for _ in range(_TRY_COUNT_MAX):
                 try:
                     _, response = await client.send("PUT", f"/{name}", query, {}, body)
-                except (ConnectionLostError, TimeoutError):
+                except ConnectionLostError, TimeoutError:
                     continue
                 if response.status == 200:
                     break

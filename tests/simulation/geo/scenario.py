@@ -91,7 +91,7 @@ class QuietRegions:
         for _ in range(_TRIES_MAX):
             try:
                 return (await client.send(method, path, query, headers or {}, body.encode()))[1]
-            except (ConnectionLostError, TimeoutError):  # a client hangs up now and then
+            except ConnectionLostError, TimeoutError:  # a client hangs up now and then
                 continue
         raise AssertionError(f"{region} doesn't answer")
 

@@ -98,7 +98,7 @@ class Writer:
             (_, act) = self._random.choices(actions, weights)[0]
             try:
                 await act()
-            except (ConnectionLostError, TimeoutError, UnavailableError):
+            except ConnectionLostError, TimeoutError, UnavailableError:
                 self._count("no answer")
 
     def _count(self, what: str) -> None:

@@ -102,7 +102,7 @@ class SimulatedSites:
         sent = HttpRequest(request.method, path, query, headers, request.body)
         try:
             response = await self._tasks.within(_REQUEST_TIMEOUT_S, exchange(gateway, sent))
-        except (ConnectionLostError, TimeoutError):
+        except ConnectionLostError, TimeoutError:
             return None
         return Response(response.status, response.headers, response.body)
 

@@ -83,7 +83,7 @@ class Run:
                 self._check_sources(processes)
                 self._check_advice()
                 self._check_direct_writes()
-        except (PowerCut, DataDirectoryError):
+        except PowerCut, DataDirectoryError:
             self.supervisor = None
 
     # --- the checks ---------------------------------------------------------------------------

@@ -142,7 +142,7 @@ async def _try_serve(server):
     with server.onlooker() as context:
         try:
             view = await context.tasks.spawn(serve_now(context, ServeRequest()), "serve")
-        except (DatabaseUnavailableError, CommitUnknownError):
+        except DatabaseUnavailableError, CommitUnknownError:
             if not server.region.database:
                 raise
             return False

@@ -253,7 +253,7 @@ class Region:
                 _REQUEST_TIMEOUT_S,
                 self._client(credentials).send(method, path, query, headers, body),
             )
-        except (ConnectionLostError, TimeoutError):
+        except ConnectionLostError, TimeoutError:
             return None
         is_document = response.status >= 400 or path.startswith("/_")
         log(f"{self.name}: {method} {target}: {response.status} {response.body * is_document}")

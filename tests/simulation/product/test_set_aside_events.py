@@ -22,4 +22,4 @@ def test_passing_an_event_without_storing_it_is_found(monkeypatch):
 
     monkeypatch.setattr(NotificationDelivery, "_set_aside", skip)
     with pytest.raises(ProductFailedError, match="sent no notification"):
-        list(map(run_seed, range(4), [Plan((1,), FEATURES)] * 4))
+        list(map(run_seed, range(4), [Plan((1,), FEATURES)] * 4, strict=False))

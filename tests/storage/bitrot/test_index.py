@@ -83,7 +83,7 @@ def _can_be_used(table: Table, key: bytes, stored: Stored) -> bool:
     """Damage may turn an attachment into none: then the layer above has nothing to decode."""
     try:
         decode_row(table, key, *stored)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return False
     return True
 

@@ -80,6 +80,6 @@ def _signer(handler: StubHandler, body: bytes, secrets: dict[str, str]) -> str |
         assert parsed is not None
         secret = secrets[parsed.access_key_id]
         authentication.verify(request, parsed, secret, SystemClock().wall_ms())
-    except (S3Error, KeyError):
+    except S3Error, KeyError:
         return None
     return parsed.access_key_id

@@ -6,7 +6,7 @@ import asyncio
 import ssl
 import threading
 from contextlib import ExitStack, contextmanager, nullcontext
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.ports.replicas import BlobPeer
 
-T = TypeVar("T")
 
 HOST = "127.0.0.1"
 LIMITS = HttpLimits(256, 8192, 30.0, 30.0)
@@ -98,7 +97,7 @@ class ServiceLoop:
         """
         return self._reserved.enter_context(bind_shared(HOST, 0)).getsockname()[1]
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """What comes of it."""
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(WAIT_S_MAX)
 

@@ -33,7 +33,7 @@ class SupervisedServer:
         """Says what processes at `place` do from their start on."""
         (self.directory / "scripts" / place).write_text(script)
 
-    def start(self, environment: Mapping[str, str] | None = None) -> "subprocess.Popen[str]":
+    def start(self, environment: Mapping[str, str] | None = None) -> subprocess.Popen[str]:
         """Starts a supervisor, in a process group of its own."""
         config = self.directory / "rucket.toml"
         config.write_text(
@@ -70,14 +70,14 @@ class SupervisedServer:
         self._processes.append(process)
         return process
 
-    def start_ready(self) -> "subprocess.Popen[str]":
+    def start_ready(self) -> subprocess.Popen[str]:
         """Starts a supervisor and returns when the server is ready."""
         (self.directory / "greeted").unlink(missing_ok=True)
         process = self.start()
         self.wait_for((self.directory / "greeted").exists, "the server to be ready")
         return process
 
-    def wait_for(self, condition: "object", what: str) -> None:
+    def wait_for(self, condition: object, what: str) -> None:
         """Returns as soon as `condition` holds; the log is in the error if it never does."""
         assert callable(condition)
         try:

@@ -56,6 +56,6 @@ def test_a_damaged_record_is_never_misread():
         damaged = text[:position] + bytes([random.choice(b'019-"[]{}a,')]) + text[position + 1 :]
         try:
             decoded = decode_record(damaged, "machine.json")
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             continue
         assert sum(map(len, decoded.store.layout.nodes.values())) == len(decoded.store.disks)

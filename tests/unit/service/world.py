@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.errors import NoSuchKey
 from rucket.model.records import Content, Extent, ObjectMetadata
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, Record
 
-T = TypeVar("T")
 
 OWNER_ID = "a" * 64
 INLINE_SIZE_BYTES_MAX = 1000
@@ -167,7 +166,7 @@ class World:
         if isinstance(opened.body, ContentStream):
             await opened.body.aclose()
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Runs `main`, and then everything it left running, to the end."""
 
         async def whole() -> T:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -21,7 +21,6 @@ from tests.simulator.trace import Trace
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-T = TypeVar("T")
 
 APPLY_S = 0.1
 SYNC_S = 60.0
@@ -42,7 +41,7 @@ class _BusyClock(SimulatedClock):
 class _StarvedTasks(SimulatedTasks):
     """Tasks of which each piece of blocking work waits long for the disk."""
 
-    async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_blocking[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_blocking`."""
         await self.sleep(SYNC_S)
         return await super().run_blocking(work, *arguments)
@@ -74,7 +73,7 @@ class _Node:
         clock = _BusyClock(self._scheduler, "busy")
         self.store = Store(self._wal, self.index, _StarvedTasks(self._process), clock)
 
-    def run(self, script: Callable[[_Node], Coroutine[Any, Any, T]]) -> T:
+    def run[T](self, script: Callable[[_Node], Coroutine[Any, Any, T]]) -> T:
         """What a script returns that is carried out while the store serves."""
 
         async def main() -> T:

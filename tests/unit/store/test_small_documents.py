@@ -40,7 +40,7 @@ def test_a_changed_byte_changes_nothing_or_is_found(place: int, flip: int) -> No
 
     try:
         content = _FORMAT.decode(bytes(text), "name")
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return
 
     assert content == {"a": 1, "b": ["c", "d"]}

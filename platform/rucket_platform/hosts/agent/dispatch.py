@@ -8,17 +8,17 @@ import json
 import os
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.hosts.agent import containers, layout
-from rucket_platform.hosts.agent.messages import Operation, Refused, Request, Response
+from rucket_platform.hosts.agent.messages import Operation, Refused
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 
 @dataclass(frozen=True, slots=True)
-class Route(Generic[Request, Response]):
+class Route[Request, Response]:
     """An operation and its handler, whose types must match."""
 
     operation: Operation[Request, Response]

@@ -6,15 +6,13 @@ The agent is sent with every request, so both sides always have the same version
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Literal, NotRequired, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict
 
 from rucket_platform.substrates.site_files import Claim, Finding, FoundMasterKeys, MasterKey
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 Owner = dict[str, str]
 """The `stack`, `region` and `node` that a host belongs to."""
@@ -25,7 +23,7 @@ class Refused(Exception):
 
 
 @dataclass(frozen=True)
-class Operation(Generic[Request, Response]):
+class Operation[Request, Response]:
     """A type of request that the agent handles.
 
     Attributes:

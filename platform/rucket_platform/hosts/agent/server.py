@@ -84,7 +84,7 @@ def is_ready(url: str) -> bool:
     try:
         with _opener().open(url, timeout=HEALTH_TIMEOUT_S):
             return True
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

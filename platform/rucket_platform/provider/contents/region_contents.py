@@ -39,7 +39,7 @@ def refresh_content(
     if problem is None:
         try:
             return kind.read(resource_id, recorded.state, recorded.inputs)
-        except (AdminApiError, ResourceRefused):
+        except AdminApiError, ResourceRefused:
             problem = _NOT_READY if _is_unready(region) else _refusal(region)
             if problem is None:
                 raise

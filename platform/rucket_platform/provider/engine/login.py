@@ -45,6 +45,6 @@ def without_secrets(backend_url: str) -> str:
 def _credentials(directory: Path) -> dict[str, Any]:
     try:
         stored = json.loads((directory / "credentials.json").read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return stored if isinstance(stored, dict) else {}

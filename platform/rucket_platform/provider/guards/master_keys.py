@@ -274,7 +274,7 @@ def _imported() -> list[str]:
     try:
         sections = [one["settings"].get(ENCRYPTION) for one in json.loads(text)["regions"].values()]
         keys = [key for section in sections for key in configured_master_keys(section)]
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         keys = parse_key_file(text)
     if not keys or not all(map(_KEY.fullmatch, keys)):
         raise ResourceRefused(

@@ -205,5 +205,5 @@ def decode(document: Mapping[str, Any]) -> Ledger:
             )
             for name, part in document["regions"].items()
         }
-    except (KeyError, TypeError, ValueError, AttributeError):
+    except KeyError, TypeError, ValueError, AttributeError:
         return {}

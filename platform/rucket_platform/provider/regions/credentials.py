@@ -338,7 +338,7 @@ def _stored(directory: Path) -> dict[str, Any] | None:
 def _read(directory: Path) -> dict[str, Any]:
     try:
         body = json.loads(_file(directory).read_text(encoding="utf-8"))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
     return body if isinstance(body, dict) else {}
 

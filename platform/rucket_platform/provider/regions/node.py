@@ -254,7 +254,7 @@ def wait_until_joined(inputs: Properties, endpoint: str) -> None:
                 f"region {inputs['region']} did not join the deployment within {timeout_s:g} s. "
                 "Check that it can reach the other regions, and run `up` again."
             )
-    except (AdminApiError, ServerUnreachable):
+    except AdminApiError, ServerUnreachable:
         # Creating buckets and users will fail too, and the next `up` checks again.
         return
 
@@ -274,7 +274,7 @@ def _admin(inputs: Properties, endpoint: str) -> AdminClient:
 def _version(inputs: Properties) -> str | None:
     try:
         return _admin(inputs, _addresses(inputs)["endpoint"]).info().version
-    except (AdminApiError, ServerUnreachable):
+    except AdminApiError, ServerUnreachable:
         # A manually changed node may have different credentials. That is drift to repair, and must
         # not fail the refresh.
         return None
@@ -293,7 +293,7 @@ def _imported(directory: Path) -> Properties:
     def pop_setting(section: str, key: str) -> Any:
         try:
             return sections[section].pop(key)
-        except (KeyError, AttributeError):
+        except KeyError, AttributeError:
             raise ResourceRefused(
                 f"cannot import the node, because {file} does not set {section}.{key}. Add this "
                 "setting with the server's current value."

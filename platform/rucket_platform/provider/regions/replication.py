@@ -239,7 +239,7 @@ def _file(directory: Path) -> Path:
 def _stored(directory: Path) -> dict[str, str]:
     try:
         return _persisted(json.loads(_file(directory).read_text(encoding="utf-8")))
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return {}
 
 

@@ -132,14 +132,14 @@ def _settings_of(nodes: Sequence[Properties], stack: str) -> list[messages.NodeS
     )
 
 
-def _call_all_hosts(
+def _call_all_hosts[Response](
     nodes: Sequence[Properties],
     stack: str,
-    send: Callable[[Host, messages.Owner], messages.Response],
-) -> list[messages.Response | None]:
+    send: Callable[[Host, messages.Owner], Response],
+) -> list[Response | None]:
     """Send a request to all hosts concurrently. The result is None for each host that fails."""
 
-    def request_one(node: Properties) -> messages.Response | None:
+    def request_one(node: Properties) -> Response | None:
         try:
             return send(host_of(node["host"]), _owner(node, stack))
         except SubstrateError:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rucket_platform.errors import HostOff, ResourceRefused
 from rucket_platform.provider.host_properties import location_changes, lost_hosts
@@ -29,48 +29,42 @@ class _HasHost(Protocol):
     def host(self) -> Host | None: ...
 
 
-_Plan = TypeVar("_Plan", bound=_HasHost)
-_Plan_contra = TypeVar("_Plan_contra", bound=_HasHost, contravariant=True)
-_View = TypeVar("_View")
-_View_co = TypeVar("_View_co", covariant=True)
-
-
-class Services(Protocol[_Plan_contra, _View_co]):
+class Services[Plan: _HasHost, View](Protocol):
     """Runs services of a given type. All methods are idempotent."""
 
-    def ensure(self, plan: _Plan_contra) -> _View_co:
+    def ensure(self, plan: Plan) -> View:
         """Ensure that the service is running as planned, restarting only if necessary."""
 
-    def observe(self, plan: _Plan_contra) -> _View_co:
+    def observe(self, plan: Plan) -> View:
         """Return the current state of the service."""
 
-    def remove(self, plan: _Plan_contra) -> None:
+    def remove(self, plan: Plan) -> None:
         """Stop and remove the service."""
 
 
-class ServiceDispatcher(Generic[_Plan, _View]):
+class ServiceDispatcher[Plan: _HasHost, View]:
     """Runs a service on this machine, or on the host that its plan specifies."""
 
-    def __init__(self, local: Services[_Plan, _View], on_hosts: Services[_Plan, _View]) -> None:
+    def __init__(self, local: Services[Plan, View], on_hosts: Services[Plan, View]) -> None:
         self._local, self._on_hosts = local, on_hosts
 
-    def ensure(self, plan: _Plan) -> _View:
+    def ensure(self, plan: Plan) -> View:
         """Ensure that the service is running as planned, restarting only if necessary."""
         return self._services_for(plan).ensure(plan)
 
-    def observe(self, plan: _Plan) -> _View:
+    def observe(self, plan: Plan) -> View:
         """Return the current state of the service."""
         return self._services_for(plan).observe(plan)
 
-    def remove(self, plan: _Plan) -> None:
+    def remove(self, plan: Plan) -> None:
         """Stop and remove the service."""
         self._services_for(plan).remove(plan)
 
-    def _services_for(self, plan: _Plan) -> Services[_Plan, _View]:
+    def _services_for(self, plan: Plan) -> Services[Plan, View]:
         return self._local if plan.host is None else self._on_hosts
 
 
-class ServiceKind(ResourceKind, Generic[_Plan, _View]):
+class ServiceKind[Plan: _HasHost, View](ResourceKind):
     """The base class of the resource types for auxiliary services.
 
     Attributes:
@@ -80,15 +74,15 @@ class ServiceKind(ResourceKind, Generic[_Plan, _View]):
     compared: tuple[str, ...]
     desired: Mapping[str, Any] = {"status": NodeStatus.RUNNING.value}
 
-    def __init__(self, services: Services[_Plan, _View]) -> None:
+    def __init__(self, services: Services[Plan, View]) -> None:
         self._services = services
 
     @abstractmethod
-    def plan(self, values: Mapping[str, Any]) -> _Plan:
+    def plan(self, values: Mapping[str, Any]) -> Plan:
         """Build a plan from inputs or from recorded state."""
 
     @abstractmethod
-    def state(self, inputs: Properties, observation: _View) -> Properties:
+    def state(self, inputs: Properties, observation: View) -> Properties:
         """Build the state from the inputs and the service's observed status."""
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:

@@ -97,7 +97,7 @@ def apply(bucket: Bucket, exchange: Exchange) -> None:
         return
     states, bucket.alternatives = [bucket, *bucket.alternatives], []
     trials = [Exchange(exchange.call, exchange.response) for _ in states]
-    ranks = list(map(_try, states, trials))
+    ranks = list(map(_try, states, trials, strict=False))
     best = min(ranks)
     vars(exchange).update(vars(trials[ranks.index(best)]))
     kept = [state for state, rank in zip(states, ranks, strict=True) if rank == best]

@@ -7,7 +7,7 @@ entries that remain, and requires that each page is the start of that sequence.
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.s3model.model import timestamps
 from rucket_platform.s3model.model.state import Cursor, Upload, Version
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from rucket_platform.s3model.model.exchange import Exchange
     from rucket_platform.s3model.model.state import Bucket
 
-_Item = TypeVar("_Item", bound=Version | Upload)
 _PAGE_SIZE_MAX = 1000
 _EMPTY_PAGES_MAX = 20
 # The fields that hold entries, and the parameters that request a further page.
@@ -41,12 +40,12 @@ def _start(bucket: Bucket, exchange: Exchange) -> Cursor:
     return Cursor(operation, {}, name)
 
 
-def _remaining(
-    given: dict[str, Any], items: Iterable[_Item], start: Cursor
-) -> list[tuple[str, _Item | None]]:
+def _remaining[Item: Version | Upload](
+    given: dict[str, Any], items: Iterable[Item], start: Cursor
+) -> list[tuple[str, Item | None]]:
     """Return the entries after `start`. A common prefix has no item."""
     prefix, delimiter = given.get("Prefix", ""), given.get("Delimiter", "")
-    entries: list[tuple[str, _Item | None]] = []
+    entries: list[tuple[str, Item | None]] = []
     # Python orders strings by code point, which is the order of their UTF-8 bytes.
     for item in sorted(items, key=lambda item: item.key):
         if not item.key.startswith(prefix):
@@ -62,7 +61,9 @@ def _remaining(
     return entries
 
 
-def _page(bucket: Bucket, exchange: Exchange, items: Iterable[_Item]) -> list[_Item] | None:
+def _page[Item: Version | Upload](
+    bucket: Bucket, exchange: Exchange, items: Iterable[Item]
+) -> list[Item] | None:
     """Check the keys, prefixes and paging. Return the page's items, or None if they differ."""
     given, operation, start = exchange.given, exchange.call.operation, _start(bucket, exchange)
     if not exchange.succeeded(200):

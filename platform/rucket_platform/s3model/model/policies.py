@@ -6,7 +6,7 @@ import re
 from datetime import datetime
 from fnmatch import fnmatchcase
 from operator import eq, ge, gt, le, lt
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -20,7 +20,7 @@ PERHAPS_PRIVATE = "an address or none"
 ANY_PRINCIPAL_ARN = "arn:*:*::*:*"
 _VARIABLE = re.compile(r"\$\{([^}]+)\}")
 
-Value: TypeAlias = str | tuple[str, ...] | None
+type Value = str | tuple[str, ...] | None
 
 
 class Query(NamedTuple):

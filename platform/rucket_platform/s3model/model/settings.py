@@ -43,7 +43,7 @@ def get_policy(bucket: Bucket, exchange: Exchange) -> None:
     if _is_readable(exchange, is_set=bool(wanted)):
         try:
             found = {one["Effect"] for one in _statements(exchange.found("Policy"))}
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             found = {"invalid"}
         if found != wanted:
             problem = f"the policy has the effects {sorted(found)} instead of {sorted(wanted)}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket_platform.s3model.model.content import Content
 
@@ -31,7 +31,7 @@ class Properties:
     storage_class: str = "STANDARD"
 
 
-Grants: TypeAlias = frozenset[tuple[str, str]]
+type Grants = frozenset[tuple[str, str]]
 """The grantee and permission of each entry of an ACL, except the owner's entry."""
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NamedTuple, cast, override
 
 from rucket_platform.histories.regions.workload.client import Client
 

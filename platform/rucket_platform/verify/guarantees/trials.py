@@ -9,9 +9,7 @@ from __future__ import annotations
 import enum
 from abc import ABC, abstractmethod
 from http import HTTPStatus
-from typing import TYPE_CHECKING, ClassVar, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, ClassVar, Final, override
 
 from rucket_platform.histories.regions.calls import (
     ABSENT,

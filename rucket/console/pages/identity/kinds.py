@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
     from rucket.console.page import Page
 
-T = TypeVar("T")
 Record = dict[str, str]
 """The text fields of an element in an IAM response."""
 
@@ -76,7 +75,7 @@ class Outcome(NamedTuple):
     error: ApiError | None
 
 
-async def attempt(request: Awaitable[T]) -> Outcome:
+async def attempt[T](request: Awaitable[T]) -> Outcome:
     """Awaits a request and catches AccessDenied, so the rest of the page can still be shown."""
     try:
         return Outcome(await request, None)

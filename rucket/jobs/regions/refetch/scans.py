@@ -16,10 +16,9 @@ import logging
 from abc import ABC, abstractmethod
 from collections import OrderedDict
 from contextlib import closing
-from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S

@@ -152,7 +152,7 @@ class Outbox:
             return True
         try:
             return self._log.read(number - 1, number, _READ_SIZE_BYTES_MAX)[0].hlc != announced.hlc
-        except (LogPositionLostError, CorruptionError):
+        except LogPositionLostError, CorruptionError:
             return True
 
     def _forget_until(self, hlc: int) -> None:

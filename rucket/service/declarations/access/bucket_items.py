@@ -6,10 +6,9 @@ import hashlib
 import json
 import logging
 from abc import abstractmethod
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.buckets.configurations import (
     ACL,
@@ -96,7 +95,7 @@ class BucketItem(ReplaceableItem):
             return
         limits = dict(declared_limits(bucket))
         replaced = limits.pop(self.document_name, ())
-        if len(replaced) == len(values) and all(map(self.is_same, replaced, values)):
+        if len(replaced) == len(values) and all(map(self.is_same, replaced, values, strict=False)):
             return
         if values and not self._can_store_limits():
             for value in values:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 from abc import abstractmethod
 from functools import reduce
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.service.declarations.access import statements

@@ -10,9 +10,7 @@ import hashlib
 import hmac
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import CorruptionError
 from rucket.model.hlc import physical_ms_of

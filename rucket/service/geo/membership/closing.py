@@ -79,7 +79,7 @@ def is_reused(log: LogReader, position: StreamPosition) -> bool:
     """Returns whether a later record has taken the number of an applied position. Blocks."""
     try:
         entries = log.read(position.sequence_number - 1, position.sequence_number, 1)
-    except (LogPositionLostError, CorruptionError):
+    except LogPositionLostError, CorruptionError:
         return False  # The log of a healthy region is also truncated during a long outage.
     return entries[0].hlc > position.hlc
 

@@ -7,10 +7,9 @@ cannot be merged at all is refused. `rucket.state.regions.restore_notes` declare
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.errors import InvalidRequest
 from rucket.ports.commits import Commits

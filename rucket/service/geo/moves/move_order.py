@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.errors import (
     CorruptionError,
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from rucket.service.geo.sending.peers import Peer
     from rucket.state.changes import Change
 
-T = TypeVar("T")
 
 _ATTEMPTS_MAX: Final = 4
 _ROUNDS_WITH_DATA: Final = False, False, True
@@ -56,7 +55,7 @@ _ROUNDS_WITH_DATA: Final = False, False, True
 
 
 class _Read(Protocol):
-    def __call__(self, find: Callable[[Snapshot], T], /) -> Awaitable[T]: ...
+    def __call__[T](self, find: Callable[[Snapshot], T], /) -> Awaitable[T]: ...
 
 
 def links_of(changes: Iterable[Change]) -> list[Change]:
@@ -224,7 +223,7 @@ class MoveOrder:
         version = sent.extract_version(index)
         try:
             await send_in_pieces(self._tasks, self._outgoing, self._peer, version)
-        except (CorruptionError, DeviceError, EncryptionKeyError):
+        except CorruptionError, DeviceError, EncryptionKeyError:
             return None
         except RegionRejectedError:
             # The stream shares the transfer, and may have finished it first.

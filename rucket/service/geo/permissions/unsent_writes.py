@@ -69,7 +69,7 @@ async def list_unsent_writes(
         try:
             reading = context.tasks.run_blocking(_logged_versions, open_log, after, last)
             changes += await context.tasks.within(_READ_S_MAX, reading)
-        except (OperatingError, TimeoutError):
+        except OperatingError, TimeoutError:
             return _UNKNOWN
     writes = dict.fromkeys(
         UnsentWrite(each.bucket_name, each.key, each.version)

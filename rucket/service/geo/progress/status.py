@@ -247,7 +247,7 @@ def _hidden_bytes(rows: list[bytes]) -> int | None:
     """Returns the size of the hidden versions, or None if a result of 0 would prove nothing."""
     try:
         conflicts = CONFLICT.decode_all(rows)
-    except (CorruptionError, UnknownFormatError):
+    except CorruptionError, UnknownFormatError:
         return None
     size_bytes = sum(each.metadata.size_bytes for each in conflicts if each.is_hidden)
     return size_bytes if size_bytes or len(rows) < _CONFLICTS_COUNTED_MAX else None

@@ -9,9 +9,7 @@ drop it for another reason.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.ports.index import Transaction
 from rucket.state.changes import returned_changes

@@ -18,7 +18,7 @@ a comparison, which may need the space that only they can free.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import LOGICAL_BITS
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
 
-T = TypeVar("T")
 
 CALL_TIMEOUT_S: Final = 10.0
 
@@ -223,7 +222,7 @@ class OldStateGuard:
             )
         return handshake
 
-    async def call(self, name: str, method: Callable[[Any], T], argument: object) -> T:
+    async def call[T](self, name: str, method: Callable[[Any], T], argument: object) -> T:
         """Calls a peer.
 
         Raises:

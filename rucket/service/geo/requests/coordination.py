@@ -13,10 +13,9 @@ source of a copy or the parts of a multipart upload.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
@@ -192,7 +191,7 @@ class RegionCoordinator(Commits):
             write = await self._prepare(home, bucket, command)
         except FileNotFoundError:
             return Conflicted()  # The source of a copy, or a part, was replaced in the meantime.
-        except (RegionRejectedError, RegionUnreachableError):
+        except RegionRejectedError, RegionUnreachableError:
             return _unreachable(home)
         write = msgspec.structs.replace(write, origin=EVENT_ORIGIN.get())
         # From here on the write may have happened, so no error may claim otherwise.

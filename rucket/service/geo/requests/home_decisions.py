@@ -25,7 +25,7 @@ waits until every region knows the settings, or until all earlier leases have ex
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -82,7 +82,6 @@ if TYPE_CHECKING:
 KeyCommand = PutObject | CompleteMultipartUpload | DeleteObject | RenameObject
 """The commands that can carry a condition."""
 
-_Command = TypeVar("_Command", bound=KeyCommand)
 
 _NO_MAJORITY: Final = Rejected(
     ServiceUnavailable.code,
@@ -228,7 +227,7 @@ class HomeRegionWrites:
         command = AbortMultipartUpload(new_commit_id(self._context), bucket_id, key, upload_id)
         await self._context.commits.commit(command)
 
-    async def _lease(self, command: _Command) -> _Command | Rejected:
+    async def _lease[Command: KeyCommand](self, command: Command) -> Command | Rejected:
         """Fetches the command's keys from a majority of the regions, and adds a lease to it."""
         context, name = self._context, command.bucket_name
         majority = majority_of(self._peers)

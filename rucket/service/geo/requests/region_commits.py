@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.errors import CommitUnknownError, OperatingError
 from rucket.ports.commits import Commits

@@ -7,7 +7,7 @@ time out because this process is busy, and requests would then skip a healthy re
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionUnreachableError
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from rucket.ports.tasks import Promise, Tasks
 
-T = TypeVar("T")
 
 TURN_COUNT: Final = 32
 """The number of calls whose responses are awaited at once."""
@@ -68,7 +67,7 @@ class CallQueue:
             self._admitted.discard(turn)
             self._admit()
 
-    def start(self, result: Promise[T], work: Callable[[], T]) -> None:
+    def start[T](self, result: Promise[T], work: Callable[[], T]) -> None:
         """Starts a call that sets `result`."""
 
         async def run() -> None:
@@ -79,7 +78,7 @@ class CallQueue:
 
         self._pool.spawn(run(), "call region")
 
-    def repeat(self, result: Promise[T], work: Callable[[], T]) -> None:
+    def repeat[T](self, result: Promise[T], work: Callable[[], T]) -> None:
         """Starts a further attempt at another node, unless first attempts need the threads."""
 
         async def run() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.ports.regions import NodeChoice, Throttled
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Promise, Task, Tasks
 
-T = TypeVar("T")
 
 RESPONSE_TIMEOUT_S: Final = 3.0
 """The time within which a reachable region responds (`rucket.service.geo.sending.reachability`)."""
@@ -83,7 +82,7 @@ class Peer:
         self._failed_data_calls = [each for each in self._failed_data_calls if not each.done()]
         return len(self._data_calls) < _DATA_CALLS_MAX and not self._failed_data_calls
 
-    async def ask(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def ask[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Makes a call that a client request can do without. The call must be safe to repeat.
 
         After a timeout, handshakes run in the background until the region responds again, so that
@@ -95,7 +94,7 @@ class Peer:
         """
         return await self._retry_refusals(partial(self._ask_once, work, *arguments))
 
-    async def ask_for_data(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def ask_for_data[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Like `ask`, for a call whose response contains the data of objects.
 
         Data can be late on a slow link to a healthy region. A timeout therefore does not make the
@@ -105,7 +104,7 @@ class Peer:
         self._check_responsive()
         return await self._retry_refusals(partial(self._fetch, partial(work, *arguments)))
 
-    async def _fetch(self, work: Callable[[], T]) -> T:
+    async def _fetch[T](self, work: Callable[[], T]) -> T:
         result: Promise[T] = self.messages.promise()
         call = self._start(self.messages, result, work)
         self._data_calls.append(call)
@@ -115,14 +114,14 @@ class Peer:
             self._failed_data_calls.append(call)
             raise
 
-    async def _retry_refusals(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def _retry_refusals[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         for _ in range(_REFUSALS_RETRIED):  # An overloaded node refuses calls for a moment.
             with suppress(RegionRejectedError):
                 return await attempt()
             await self.messages.sleep(_REFUSAL_PAUSE_S)
         return await attempt()
 
-    async def wait_while_responsive(
+    async def wait_while_responsive[T](
         self, start: Callable[[], Awaitable[T]], discard: Callable[[T], None] = lambda _: None
     ) -> T:
         """Like `ask`, for work that can take long even in a healthy region, such as a read.
@@ -163,7 +162,7 @@ class Peer:
         finally:
             watch.cancel()
 
-    async def _watch(self, result: Promise[T], repeat: Callable[[], None]) -> None:
+    async def _watch[T](self, result: Promise[T], repeat: Callable[[], None]) -> None:
         """Fails `result` once the region stops responding to handshakes."""
         may_repeat = isinstance(self.region, NodeChoice) and self.region.node_count > 1
         await self.messages.sleep(_CHECK_AFTER_S)
@@ -187,7 +186,7 @@ class Peer:
         if self._pending_count >= _PENDING_CALLS_MAX:
             raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
 
-    async def _ask_once(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _ask_once[T](self, work: Callable[..., T], *arguments: Any) -> T:
         self._check_responsive()
         async with self._questions.turn():
             self._check_responsive()  # An earlier call may have timed out meanwhile.
@@ -199,7 +198,7 @@ class Peer:
                     self.messages.spawn(self._probe(), "probe region")
                 raise
 
-    async def _call_any_node(self, work: Callable[[], T]) -> T:
+    async def _call_any_node[T](self, work: Callable[[], T]) -> T:
         """Makes a call that neither this process's other calls nor its rate limit can time out."""
         if isinstance(self.region, Throttled):
             work = partial(self.region.without_delay, work)
@@ -207,7 +206,7 @@ class Peer:
         self._questions.start(result, work)
         return await self._await_any_node(result, work)
 
-    async def _await_any_node(self, result: Promise[T], work: Callable[[], T]) -> T:
+    async def _await_any_node[T](self, result: Promise[T], work: Callable[[], T]) -> T:
         """Repeats a late call at further nodes, so that one silent node does not hide a cluster."""
         if not isinstance(self.region, NodeChoice) or self.region.node_count == 1:
             return await self._wait(self.messages, RESPONSE_TIMEOUT_S, result)
@@ -217,7 +216,9 @@ class Peer:
         finally:
             repeating.cancel()
 
-    async def _repeat(self, nodes: NodeChoice, result: Promise[T], work: Callable[[], T]) -> None:
+    async def _repeat[T](
+        self, nodes: NodeChoice, result: Promise[T], work: Callable[[], T]
+    ) -> None:
         for offset in range(1, min(nodes.node_count, _NODES_ASKED_MAX)):
             await self.messages.sleep(_NEXT_NODE_AFTER_S)
             self._questions.repeat(result, partial(nodes.at_other_node, offset, work))
@@ -236,7 +237,7 @@ class Peer:
         finally:
             self.is_unresponsive = False
 
-    async def call(
+    async def call[T](
         self, pool: Tasks, timeout_s: float, work: Callable[..., T], *arguments: Any
     ) -> T:
         """Make a blocking call to the region, using one of this peer's thread pools.
@@ -249,7 +250,7 @@ class Peer:
         self._start(pool, result, partial(work, *arguments))
         return await self._wait(pool, timeout_s, result)
 
-    def _start(self, pool: Tasks, result: Promise[T], work: Callable[[], T]) -> Task[None]:
+    def _start[T](self, pool: Tasks, result: Promise[T], work: Callable[[], T]) -> Task[None]:
         self._check_pending_count()
 
         async def run() -> None:
@@ -264,7 +265,7 @@ class Peer:
         self._pending_count += 1
         return pool.spawn(run(), "call region")
 
-    async def _wait(self, pool: Tasks, timeout_s: float, result: Promise[T]) -> T:
+    async def _wait[T](self, pool: Tasks, timeout_s: float, result: Promise[T]) -> T:
         try:
             return await pool.within(timeout_s, result)
         except TimeoutError as error:

@@ -6,7 +6,7 @@ The receiver keeps the pieces that have arrived, so an interrupted transfer can 
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.geo.sending.outgoing import LargeVersion, OutgoingChanges
 
-T = TypeVar("T")
 
 PIECE_SIZE_BYTES: Final = 8 * 1024 * 1024
 """The largest piece size that a sender proposes, and the only one that earlier releases use."""
@@ -95,7 +94,7 @@ class PieceSender:
         """Returns the message that completes the transfer, once all pieces have arrived."""
         return version
 
-    async def request(self, call: Callable[..., T], *arguments: Any) -> T:
+    async def request[T](self, call: Callable[..., T], *arguments: Any) -> T:
         """Sends the request that opens or completes the transfer."""
         return await self._tasks.run_blocking(call, *arguments)
 

@@ -11,7 +11,7 @@ that a request can do without consults both sources through this module.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.ports.jobs import JobName
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.sending.peers import Peer
-
-T = TypeVar("T")
 
 
 def is_stream_unreachable(snapshot: Snapshot, region: str) -> bool:
@@ -53,7 +51,7 @@ def _is_paused(snapshot: Snapshot) -> bool:
     return PAUSED[JobName.REGION_REPLICATION].exists(snapshot)
 
 
-async def ask_reachable(
+async def ask_reachable[T](
     context: ServiceContext, peers: Iterable[Peer], work: Callable[[Peer], Awaitable[T]]
 ) -> dict[str, T]:
     """Runs `work` for all reachable peers at once, and returns the results by region.

@@ -27,7 +27,7 @@ import enum
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.ports.index import read_ahead
 from rucket.service.geo.sending.outgoing import size_of
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 
-M = TypeVar("M")
 _Key = tuple[str, str]
 
 
@@ -108,7 +107,7 @@ def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
 
 
 @dataclass(slots=True, eq=False)
-class Entry(Generic[M]):
+class Entry[M]:
     """An unfinished change.
 
     Attributes:
@@ -145,7 +144,7 @@ class _Earlier:
     keys: set[_Key] = field(default_factory=set)
     ordered_keys: set[_Key] = field(default_factory=set)
 
-    def add(self, entry: Entry[M]) -> None:
+    def add[M](self, entry: Entry[M]) -> None:
         planned = entry.planned
         if planned.kind is Kind.IDENTITY:
             self.has_identity = True
@@ -164,7 +163,7 @@ class _Earlier:
                 self.has_plain_version |= not entry.is_rewrite
 
 
-class SendOrder(Generic[M]):
+class SendOrder[M]:
     """The unfinished changes of one source, such as the log or a full sync, in their order."""
 
     def __init__(self) -> None:
@@ -269,7 +268,7 @@ class SendOrder(Generic[M]):
         return last_writes, sources
 
 
-def _waits(entry: Entry[M], before: _Earlier, in_sequence: _Earlier) -> bool:
+def _waits[M](entry: Entry[M], before: _Earlier, in_sequence: _Earlier) -> bool:
     """Returns whether a change must wait for an earlier change in its scope."""
     planned, both = entry.planned, (before, in_sequence)
     name = planned.bucket_name

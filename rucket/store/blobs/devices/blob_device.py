@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Protocol, override
 
 from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 

@@ -185,7 +185,7 @@ class DeviceSpace:
                 self._share_bytes[number] = available_bytes // _WRITING_PROCESS_COUNT
                 if available_bytes < 0:
                     self._full_devices.add(number)
-            except (DeviceError, FileNotFoundError):
+            except DeviceError, FileNotFoundError:
                 free_bytes = 0  # `NodeBlobs.create` will hit the same error and report it.
             finally:
                 self._free_bytes_requested.discard(number)

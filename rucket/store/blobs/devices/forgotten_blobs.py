@@ -7,9 +7,7 @@ report the blob as damaged.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NoReturn
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NoReturn, override
 
 from rucket.model.errors import DeviceForgottenError, DeviceUnavailableError
 from rucket.store.blobs.blob_ids import blob_origin

@@ -199,7 +199,7 @@ def has_intact_copy(
     try:
         for offset in range(0, copy.size_bytes, CHUNK_SIZE_BYTES):
             yield len(copy.read(offset, min(CHUNK_SIZE_BYTES, copy.size_bytes - offset)))
-    except (CorruptionError, DeviceError):
+    except CorruptionError, DeviceError:
         return False
     finally:
         copy.close()

@@ -168,7 +168,7 @@ class DeviceRescue:
             self._source.open(blob_id).close()
         except FileNotFoundError:
             return  # If this node should hold the blob, repair fetches it from another node.
-        except (CorruptionError, DeviceError):
+        except CorruptionError, DeviceError:
             pass  # `_rescue` reports the error, unless another device has a copy.
         if blob_id not in self._skipped:
             yield from self._rescue(blob_id)

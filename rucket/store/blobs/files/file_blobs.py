@@ -20,9 +20,7 @@ from __future__ import annotations
 
 import posixpath
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.model import layout
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
@@ -180,7 +178,7 @@ class FileBlobs(DeviceBlobStore):
         """Returns whether this device has ever stored a blob whose ID refers to another device."""
         try:
             return _FOREIGN in self._disk.list_directory(self._directory, layout.DEVICE)
-        except (DeviceError, FileNotFoundError):
+        except DeviceError, FileNotFoundError:
             return False
 
     def _make_parents(self, directory: str) -> None:
@@ -491,6 +489,6 @@ def _sync_if_intact(disk: Disk, path: str, blob_id: BlobId) -> bool:
             for offset in range(0, reader.size_bytes, _VERIFY_READ_BYTES):
                 reader.read(offset, min(_VERIFY_READ_BYTES, reader.size_bytes - offset))
             file.sync_data()
-    except (CorruptionError, FileNotFoundError):
+    except CorruptionError, FileNotFoundError:
         return False
     return True

@@ -281,7 +281,7 @@ class MirrorReader:
         """See `BlobReader.read_cached`."""
         try:
             return self._blocks.read_cached(offset, size_bytes)
-        except (CorruptionError, DeviceError):
+        except CorruptionError, DeviceError:
             return None  # `read` reports the cause.
 
     def close(self) -> None:

@@ -15,9 +15,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError, UnknownFormatError
 from rucket.ports.blobs import BlobWriter
@@ -240,7 +238,7 @@ class PackedBlobs:
                 return PackedBlobReader(
                     self._files, segment, location.offset_bytes, blob_id, bytes(data)
                 )
-        except (CorruptionError, FileNotFoundError, OSError):
+        except CorruptionError, FileNotFoundError, OSError:
             pass  # `open` will hit the same error and raise it.
         self._files.release(segment)
         return None

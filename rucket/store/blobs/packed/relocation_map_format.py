@@ -15,10 +15,9 @@ import struct
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError

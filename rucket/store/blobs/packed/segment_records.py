@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from rucket.model.names import BlobId
 from rucket.store.blobs.bad_sectors import BadSectorTolerantFile

@@ -97,7 +97,7 @@ async def forward_if_responsive(
         if response.status != HTTPStatus.SERVICE_UNAVAILABLE:
             return response
         await buffer_response(response)
-    except (RegionRejectedError, RegionUnreachableError):
+    except RegionRejectedError, RegionUnreachableError:
         pass
     return None
 

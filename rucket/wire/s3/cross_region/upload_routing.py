@@ -123,7 +123,7 @@ async def respond_from_upload_region(
             if response.status not in _UPLOAD_MISSING_STATUSES and not asks_all:
                 return response
             refusals.append(response)
-        except (OperatingError, ServiceUnavailable):
+        except OperatingError, ServiceUnavailable:
             failed_region = region
         if body is None and exchange.incoming.received_bytes:
             break  # That region had the upload, and a streamed body cannot be sent twice.

@@ -13,9 +13,7 @@ import tarfile
 import zlib
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.model.errors import EntityTooLarge, InvalidRequest
 from rucket.service.overload.turns import Turns

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import (
     BucketLoggingStatus,
@@ -36,9 +36,8 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.wire.xml.reader import Element
 
-T = TypeVar("T", bound=Configuration)
 
-Check = Callable[[T, "BucketInfo", "ServiceContext"], Configuration]
+type Check[T] = Callable[[T, BucketInfo, ServiceContext], Configuration]
 """Validates a client's configuration and returns its stored form. Raises S3Error if it is
 invalid.
 """
@@ -47,7 +46,7 @@ _NO_CONTENT = 204
 
 
 @dataclass(frozen=True, slots=True)
-class BucketDocument(Generic[T]):
+class BucketDocument[T: Configuration]:
     """A kind of bucket configuration, with its GET and PUT operations.
 
     Attributes:

@@ -15,10 +15,9 @@ integrity" and "Transferring Payload in Multiple Chunks".
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.errors import (
     BadDigest,
@@ -199,7 +198,7 @@ class IncomingBytes:
         while not self.has_ended and self.received_bytes < limit:
             try:
                 await self.read()
-            except (IncompleteBody, RequestTimeout):
+            except IncompleteBody, RequestTimeout:
                 return
 
 

@@ -80,7 +80,7 @@ def _decode_words(match: re.Match[str]) -> str:
         words = list(group)
         try:
             decoded.append(b"".join(map(_payload, words)).decode(charset))
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             decoded.append(" ".join(word.group() for word in words))
     return "".join(decoded)
 

@@ -370,7 +370,7 @@ def _context(headers: Mapping[str, str]) -> bytes:
         return b""
     try:
         context = json.loads(base64.b64decode(text, validate=True))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         context = None
     if (
         len(text) > _CONTEXT_SIZE_BYTES_MAX
@@ -409,7 +409,7 @@ def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) ->
         raise InvalidArgument(message, ArgumentName=f"{prefix}algorithm")
     try:
         key = base64.b64decode(text or "", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         key = b""
     if len(key) != KEY_SIZE_BYTES:
         message = "The secret key was invalid for the specified algorithm."

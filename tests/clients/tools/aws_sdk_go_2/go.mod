@@ -1,6 +1,6 @@
 module rucket.dev/clients/aws_sdk_go_2
 
-go 1.24
+go 1.27
 
 require (
 	github.com/aws/aws-sdk-go-v2 v1.50.0

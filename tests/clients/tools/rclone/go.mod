@@ -1,6 +1,6 @@
 module rucket.dev/clients/rclone
 
-go 1.26.0
+go 1.27
 
 require github.com/rclone/rclone v1.76.0
 

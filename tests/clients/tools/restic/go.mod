@@ -1,6 +1,6 @@
 module rucket.dev/clients/restic
 
-go 1.25.8
+go 1.27
 
 tool github.com/restic/restic/cmd/restic
 

@@ -34,7 +34,7 @@ print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
 """
 
 
-def check_with_limit(limit: int) -> "subprocess.CompletedProcess[str]":
+def check_with_limit(limit: int) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-c", LIMITED, str(limit)], capture_output=True, text=True, check=False
     )

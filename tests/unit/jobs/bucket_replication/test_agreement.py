@@ -80,7 +80,7 @@ def test_both_buckets_agree_in_the_end(events):
         for event in events:
             try:
                 workers = await _happen(world, workers, event)
-            except (S3Error, TargetUnavailableError):
+            except S3Error, TargetUnavailableError:
                 continue
         world.is_unreachable, world.refused = False, set()
         await retry_replication(world.gateway, HERE, compares_all=False)

@@ -286,5 +286,5 @@ class LinkWorld:
 
 
 class _Turn:
-    def __await__(self) -> Generator[None, None, None]:
+    def __await__(self) -> Generator[None]:
         yield

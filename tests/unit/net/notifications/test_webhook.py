@@ -63,7 +63,7 @@ class _Handler(StubHandler):
             return
         try:
             self.respond(self.server.status, b"ok")
-        except (BrokenPipeError, ConnectionResetError):  # it didn't wait
+        except BrokenPipeError, ConnectionResetError:  # it didn't wait
             self.close_connection = True
         if self.server.closes:
             self.close_connection = True

@@ -68,7 +68,7 @@ class Client:
         try:
             await self._reader.readuntil(b"\r\n\r\n")
             return (await self._reader.readexactly(2)).decode()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             return "closed"
 
     async def get(self):

@@ -35,7 +35,7 @@ def facts(host: Host, **changes: Any) -> HostFacts:
     fit = {
         "system": "Debian GNU/Linux 12 (bookworm)",
         "has_systemd": True,
-        "python": [3, 11],
+        "python": [3, 15],
         "machine": "x86_64",
         "libc": "glibc 2.36",
         "clock_s": NOW_S,

@@ -31,7 +31,7 @@ def test_two_deployments_at_once_build_one_archive(tmp_path, monkeypatch):
     monkeypatch.setattr(release, "compile_folder", lambda *_: None)
 
     with ThreadPoolExecutor(2) as pool:
-        (archive,) = set(pool.map(lambda _: release.build_archive("1", "x86_64", (3, 11)), "ab"))
+        (archive,) = set(pool.map(lambda _: release.build_archive("1", "x86_64", (3, 15)), "ab"))
 
     assert len(sites) == 1
     with tarfile.open(archive) as file:
@@ -57,7 +57,7 @@ def _strict_umask(tmp_path, monkeypatch):
 @pytest.mark.usefixtures("_strict_umask")
 def test_the_archive_is_readable_by_the_service_user_whatever_the_umask():
     """The files belong to root, and the server does not run as root."""
-    with tarfile.open(release.build_archive("1", "x86_64", (3, 11))) as file:
+    with tarfile.open(release.build_archive("1", "x86_64", (3, 15))) as file:
         modes = {(entry.isdir(), entry.mode) for entry in file}
         names = file.getnames()
 
@@ -80,9 +80,9 @@ def test_the_image_is_readable_by_its_user_whatever_the_umask(tmp_path):
 @pytest.mark.usefixtures("_strict_umask")
 def test_only_archives_that_no_project_has_used_recently_are_removed():
     """Projects with different versions of Rucket share the cache."""
-    old, recent = (release.build_archive(name, "x86_64", (3, 11)) for name in ("1", "2"))
+    old, recent = (release.build_archive(name, "x86_64", (3, 15)) for name in ("1", "2"))
     os.utime(old.parent, (0, 0))
 
-    release.build_archive("3", "x86_64", (3, 11))
+    release.build_archive("3", "x86_64", (3, 15))
 
     assert (old.exists(), recent.exists()) == (False, True)

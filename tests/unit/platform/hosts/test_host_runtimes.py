@@ -34,8 +34,8 @@ here=${0%/*} PATH=/usr/bin
 echo "$1 $2" >> "$here/calls"
 case $1 in
 image) [ -e "$here/tagged" ] ;;
-load) cat > "$here/loaded"; echo "Loaded image: docker.io/library/python:3.11-slim" ;;
-tag) [ "$2" = docker.io/library/python:3.11-slim ] && touch "$here/tagged" ;;
+load) cat > "$here/loaded"; echo "Loaded image: docker.io/library/python:3.15-slim" ;;
+tag) [ "$2" = docker.io/library/python:3.15-slim ] && touch "$here/tagged" ;;
 run) until [[ $1 == -*c ]]; do shift; done; exec "$PYTHON" "$@" ;;
 esac
 """

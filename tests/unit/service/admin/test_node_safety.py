@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import pytest
-from typing_extensions import override
 
 from rucket.jobs.delivery.event_delivery import STREAM as EVENT_STREAM
 from rucket.model.errors import LogPositionLostError, RegionNeedsNode

@@ -7,11 +7,10 @@ import json
 import random
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 import msgspec
 import pytest
-from typing_extensions import override
 
 from rucket.model.buckets.configurations import (
     ACL,

@@ -62,13 +62,13 @@ def test_a_changed_bit_is_found_or_harmless() -> None:
         damaged = _flipped(DEVICE_IDENTITY.encode(DEVICE), offset)
         try:
             assert DEVICE_IDENTITY.decode(damaged, "x") == DEVICE
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             continue
     for offset in range(len(DEVICE_REGISTRY.encode(DEVICES)) * 8):
         damaged = _flipped(DEVICE_REGISTRY.encode(DEVICES), offset)
         try:
             assert DEVICE_REGISTRY.decode(damaged, "x") == DEVICES
-        except (CorruptionError, UnknownFormatError):
+        except CorruptionError, UnknownFormatError:
             continue
 
 

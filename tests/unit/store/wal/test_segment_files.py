@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import pytest
-from typing_extensions import override
 
 from rucket.disk.os_disk import OsDisk
 from rucket.store.wal.segment_files import SegmentFiles

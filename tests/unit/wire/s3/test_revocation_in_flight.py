@@ -7,10 +7,9 @@ import hashlib
 import hmac
 import json
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import pytest
-from typing_extensions import override
 
 from tests.unit.fakes import ROOT
 from tests.unit.in_process_client import Client, Transfer

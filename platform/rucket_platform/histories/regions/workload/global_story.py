@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket_platform.histories.regions.workload.bucket_settings import make_global
 from rucket_platform.histories.regions.workload.story import Story

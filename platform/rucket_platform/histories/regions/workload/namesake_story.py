@@ -5,9 +5,7 @@ from __future__ import annotations
 import json
 from http import HTTPStatus
 from itertools import product
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket_platform.histories.regions.calls import (
     ABSENT,

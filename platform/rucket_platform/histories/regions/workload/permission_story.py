@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, NamedTuple, override
 
 from rucket_platform.histories.regions.calls import ABSENT
 from rucket_platform.histories.regions.workload.story import Story
@@ -17,7 +15,7 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.calls import Entry, Requirement
     from rucket_platform.histories.regions.workload.client import Client
 
-Setting: TypeAlias = tuple[str, str]
+type Setting = tuple[str, str]
 """A subject and one of its items."""
 
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket_platform.histories.regions.calls import ABSENT, ON, Call, Kind, Requirement
 from rucket_platform.histories.regions.workload.documents import (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.buckets.configurations import OBJECT_LOCK, Tag
 from rucket.model.encoding.header_values import is_header_value
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from rucket.model.objects.imports import Change
     from rucket.model.records import BucketInfo
 
-T = TypeVar("T")
 
 HEADERS_BYTES_MAX: Final = 16 * 1024
 """Other stores accept more than the 2 KiB of user metadata that S3 allows in a PUT."""
@@ -36,7 +35,7 @@ _PART_COUNT: Final = re.compile(r"-[0-9]{1,5}\Z")
 _YEAR_10000_MS: Final = 253_402_300_800_000
 
 
-def decode_document(decoder: msgspec.json.Decoder[T], document: bytes | bytearray) -> T:
+def decode_document[T](decoder: msgspec.json.Decoder[T], document: bytes | bytearray) -> T:
     """Decodes a JSON document, or raises InvalidRequest."""
     try:
         return decoder.decode(document)

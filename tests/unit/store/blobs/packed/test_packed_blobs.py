@@ -288,7 +288,7 @@ def test_a_salvaged_blob_is_the_file_it_would_have_been(device: PackedDevice) ->
     flip(device.segment_of(blob_id), start + 1000)
 
     salvaged = device.blobs.salvage(blob_id)
-    assert sum(map(int.__ne__, salvaged, device.bodies[blob_id])) == 1
+    assert sum(map(int.__ne__, salvaged, device.bodies[blob_id], strict=False)) == 1
 
     flip(device.segment_of(blob_id), start)
     raw = device.blobs.salvage(blob_id)

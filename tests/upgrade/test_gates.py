@@ -92,3 +92,15 @@ def test_all_other_gates_are_for_the_previous_release():
     assert gates <= {NEWEST_CLUSTER_VERSION}, "delete the gates that a release has outdated"
     assert OLDEST_REGION_VERSION == PREVIOUS_CLUSTER_VERSION == VERSION_BEFORE
     assert RELEASES[-1] == BEFORE
+
+
+def test_no_other_module_declares_a_gate():
+    gate = re.compile(r"^(?!\w*(FORMAT|PROTOCOL))\w+_VERSION(: Final)? = \d+", re.MULTILINE)
+    declaring = {path.stem for path, source in _sources() if gate.search(source)}
+
+    assert declaring == {
+        "feature_versions",
+        "replay_versions",
+        "region_versions",
+        "cluster_version",
+    }

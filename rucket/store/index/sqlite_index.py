@@ -558,8 +558,8 @@ class SqliteIndex(Index):
         """On a large disk, a slow backup must not stop the writes."""
         if self._pinned_bytes <= self._pinned_bytes_max:
             return False
-        free_bytes = self._disk.free_bytes(posixpath.dirname(self._path))
-        return self._pinned_bytes > _WAL_PINNED_SHARE_MAX * free_bytes
+        budget = SpaceBudget.measure(self._disk, posixpath.dirname(self._path))
+        return self._pinned_bytes > _WAL_PINNED_SHARE_MAX * budget.free_bytes
 
     def _measure_inherited_wal(self) -> None:
         """Keeps each restart from adding to a WAL that a reader of an earlier run still pins."""

@@ -22,7 +22,7 @@ class ScriptedCluster:
     """The `Peers` of node eu-1, and its `NodeDisks`.
 
     Attributes:
-        verdicts: The results of the next safety checks. The last one repeats. None stands for 404.
+        verdicts: The results of the next safety checks. The last one repeats.
         missing: The next backlogs of eu-1. The last one repeats.
         device_states: The next states of the devices outside the data directory. Likewise.
         events: The checks, stops and starts, in their order.
@@ -32,7 +32,7 @@ class ScriptedCluster:
         self._root = root
         self.members = [f"eu-{number}" for number in range(1, size + 1)]
         self.down: set[str] = set()
-        self.verdicts: list[bool | None] = [True]
+        self.verdicts: list[bool] = [True]
         self.missing = [0]
         self.device_states = ["drained"]
         self.events: list[str] = []
@@ -127,7 +127,12 @@ class ScriptedCluster:
         if route == "nodes":
             missing = _next(self.missing)
             nodes = [
-                {"name": one, "role": "follower", "work": [missing * (one == NODE), 0, 0, 0]}
+                {
+                    "name": one,
+                    "role": "follower",
+                    "work": [missing * (one == NODE), 0, 0, 0],
+                    "is_counting": False,
+                }
                 for one in self.ready(self.members)
             ]
             return httpx.Response(200, json={"nodes": nodes})
@@ -139,8 +144,6 @@ class ScriptedCluster:
             ]
             return httpx.Response(200, json={"devices": devices})
         is_safe = _next(self.verdicts)
-        if is_safe is None:
-            return httpx.Response(404)
         self.events.append(f"{route} {request.url.params['nodes']}: {is_safe}")
         return httpx.Response(200, json={"is_safe": is_safe, "reasons": ["Blobs are at risk."]})
 

@@ -55,7 +55,6 @@ def test_a_bucket_is_global_only_once_all_regions_know(command_line, server, una
 @pytest.mark.parametrize(
     ("fields", "text"),
     [
-        ({}, "unknown"),
         ({"hidden_bytes": 1500, "is_conflict_count_exact": True}, " 1,500 bytes"),
         ({"hidden_bytes": 1500, "is_conflict_count_exact": False}, "at least 1,500 bytes"),
     ],
@@ -66,6 +65,7 @@ def test_the_status_shows_the_hidden_data(command_line, server, fields, text):
         "is_joined": True,
         "conflict_count": 3,
         "regions": [],
+        "guarantees": None,
         **fields,
     }
     assert text in command_line.run("geo", "status", "-e", server.endpoint).output

@@ -66,10 +66,9 @@ def test_a_slip_in_the_name_of_a_peer_is_found(
     assert caplog.text.count("cluster.peers lists b, but that node has never joined") == 1
 
 
-def test_a_node_tells_what_only_newer_ones_read_once_all_do(
+def test_a_node_publishes_its_location_and_placement(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its host, and how it wants copies to be spread."""
     cluster = ClusterSettings(
         node_id="a",
         peers=PEERS,
@@ -93,9 +92,9 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
                 return row.location, agreed_placement(snapshot).choice
 
         assert read_cluster(node.index, cluster).policy is None
-        wanted = PlacementChoice("zone-aware", 4)
+        wanted = PlacementChoice("zone-aware", 4, is_per_disk=True)
         assert await describe(cluster) == ("zone=z,host=h", wanted)
-        assert read_cluster(node.index, cluster).policy[:4] == (Rule.ZONE_AWARE, 4, True, False)
+        assert read_cluster(node.index, cluster).policy[:4] == (Rule.ZONE_AWARE, 4, True, True)
 
         await node.commits.commit(ChangeClusterNode(b"b" * 16, "b", "10.0.0.2:9002"))
         assert await describe(cluster.model_copy(update={"copies": 2})) == ("zone=z,host=h", wanted)

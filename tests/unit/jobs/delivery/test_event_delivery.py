@@ -32,7 +32,7 @@ from rucket.state.commands import (
 )
 from rucket.state.rules.stream_rules import stream_position
 from rucket.upgrade.event_cursor import convert_event_cursor
-from tests.unit.fakes import FakeClock, FakeIndex, FakeRandom
+from tests.unit.fakes import SETTINGS, FakeClock, FakeIndex, FakeRandom
 from tests.unit.state.applied_log import AppliedLog, metadata
 
 if TYPE_CHECKING:
@@ -166,7 +166,9 @@ class _World:
         """The delivery of a node that starts."""
         ports = FollowerPorts(self, self, self, tasks, self.clock, self.random)
         follower = event_follower(ports)
-        context = SimpleNamespace(tasks=tasks, index=self.shown, commits=self, random=self.random)
+        context = SimpleNamespace(
+            tasks=tasks, index=self.shown, commits=self, random=self.random, settings=SETTINGS
+        )
         await convert_event_cursor(context, self, has_sink=True)
         return EventDelivery(follower, self, self, tasks, events_per_delivery_max)
 

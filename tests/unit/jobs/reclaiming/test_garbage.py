@@ -212,7 +212,7 @@ def test_a_failing_device_is_reported_until_its_garbage_is_removed(world, monkey
     collector = GarbageCollector(world.gateway, lambda: None)
     world.run(_put_and_delete(world, "key"))
     with monkeypatch.context() as patch:
-        patch.setattr(garbage.removal, "remove", fail)
+        patch.setattr(garbage.blob_deletion, "remove", fail)
         assert [world.run(collector.step()) for _ in range(2)] == [0, 0]
     assert [each.reason for each in collector.holds()] == ["failing"]
 

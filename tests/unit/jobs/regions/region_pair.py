@@ -36,6 +36,8 @@ from tests.unit.fakes import NOW_MS, SETTINGS, FakeBlobReader, Node
 from tests.unit.state.applied_log import FIRST_MS, AppliedLog, metadata
 
 SMALL, LARGE = 100, SMALL_SIZE_BYTES_MAX + 1
+IN_PIECES = 8 * 1024 * 1024 + 1
+"""The size of an object that is too large for a single request."""
 
 
 class StoringPeer:

@@ -5,7 +5,7 @@ import asyncio
 from rucket.model.errors import OverloadedError
 from rucket.model.messages.region_messages import SentVersion
 from rucket.state.commands import ChangeObject, ObjectChanges
-from tests.unit.jobs.regions.region_pair import LARGE, synced_pair
+from tests.unit.jobs.regions.region_pair import IN_PIECES, LARGE, synced_pair
 
 PUBLIC = (
     b'{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", '
@@ -22,7 +22,7 @@ def _record_batches(pair):
 async def test_a_large_version_is_completed_with_its_current_acl():
     async with synced_pair() as pair:
         batches, private = _record_batches(pair), ObjectChanges(acl=b"private")
-        pair.put("key", LARGE)
+        pair.put("key", IN_PIECES)
         pair.before_read = [
             lambda: pair.apply(ChangeObject, 1, "key", None, private, bucket_name="bucket")
         ]

@@ -33,7 +33,6 @@ def _refusal() -> httpx.Response:
         ({"work": [120, 1, 0, 0], "is_counting": True}, False),
         ({"work": [0, 0, 0, 0], "is_counting": True}, False),
         ({"work": [0, 0, 0, 0], "is_counting": False}, True),
-        ({"work": [0, 0, 0, 0]}, True),
     ],
 )
 def test_a_node_that_is_still_counting_is_not_complete(

@@ -66,16 +66,6 @@ def test_a_backlog_that_writes_keep_above_zero_is_judged_by_the_blobs(
     assert cluster.events[-2:] == ["safe-to-destroy eu-2: True", "safe-to-destroy eu-3: True"]
 
 
-def test_a_cluster_without_the_check_is_rebuilt_only_with_all_other_nodes(tmp_path: Path) -> None:
-    cluster = ScriptedCluster(tmp_path, size=5)
-    cluster.verdicts, cluster.down = [None], {"eu-5"}
-    with pytest.raises(SubstrateError, match="eu-5 isn't ready"):
-        _change(cluster, "new")
-
-    cluster.down.clear()
-    _change(cluster, "new")
-
-    assert cluster.events == ["stop", "run new:empty"]
 
 
 @pytest.mark.parametrize("deletes_data", [False, True])

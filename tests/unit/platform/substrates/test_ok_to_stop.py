@@ -64,16 +64,6 @@ def test_a_node_that_is_down_does_not_block_what_the_check_allows(tmp_path: Path
     assert cluster.events == ["ok-to-stop eu-1: True", "stop"]
 
 
-def test_servers_without_the_check_need_a_ready_majority(tmp_path: Path) -> None:
-    cluster = ScriptedCluster(tmp_path, size=4)
-    cluster.verdicts, cluster.down = [None], {"eu-4"}
-    with pytest.raises(SubstrateError, match="eu-4 isn't ready"):
-        _restart(cluster)
-
-    cluster.down.clear()
-    _restart(cluster)
-
-    assert cluster.events == ["stop"]
 
 
 @pytest.mark.parametrize("size", [1, 2])

@@ -36,12 +36,22 @@ async def regions_that_keep(sites, name):
 @pytest.mark.parametrize(
     "name",
     [
-        *(documents.LIFECYCLE, documents.POLICY, documents.CORS, documents.WEBSITE),
+        *(documents.LIFECYCLE, documents.CORS, documents.WEBSITE),
         *(NOTIFICATION, REPLICATION),
     ],
 )
 async def test_the_deletion_wins_over_an_earlier_rule(sites, name):
     assert await regions_that_keep(sites, name) == []
+
+
+async def test_the_deletion_takes_away_what_an_earlier_policy_grants(sites):
+    regions = eu, us, _ = await connected(sites, "eu", "us", "ap")
+    await eu.configure(documents.POLICY, public(""))
+    assert eu.allows("secret")
+    us.site.gateway.clock.now_ms += 1000
+    await delete(us, documents.POLICY)
+    await deliver_all(*regions)
+    assert [each.name for each in regions if each.allows("secret")] == []
 
 
 @pytest.mark.parametrize(

@@ -47,11 +47,3 @@ async def test_an_explicit_canonical_id_restores_an_account(sites):
     user = await create_user(eu.gateway, UserRequest("team", canonical_id), None)
 
     assert user.account_id == account_id
-
-
-async def test_the_previous_cluster_version_keeps_the_ids(sites):
-    eu = await sites.add("eu", 8)
-    ids = await create(eu)
-    await delete_user(eu.gateway, "team")
-
-    assert await create(eu) == ids

@@ -20,9 +20,6 @@ from tests.unit.jobs.regions.restrictions.lanes import deliver_all
 from tests.unit.state.grants.accounts import ADA, TEAM, Account, listing
 from tests.unit.wire.iam_client import Iam, document, trusting
 
-each_release = pytest.mark.parametrize("version", [6, 7])
-
-
 REVOCATIONS = {
     "DeleteAccessKey": (lambda account: account.key, set()),
     "UpdateAccessKey": (lambda account: {**account.key, "Status": "Inactive"}, set()),
@@ -41,10 +38,9 @@ REVOCATIONS = {
 
 
 @pytest.mark.thorough
-@each_release
 @pytest.mark.parametrize("action", REVOCATIONS)
-async def test_a_revocation_overtakes_objects(sites, version, action):
-    account = await Account().create(sites, version)
+async def test_a_revocation_overtakes_objects(sites, action):
+    account = await Account().create(sites)
     parameters, remaining = REVOCATIONS[action]
     await account.admin.call(action, **parameters(account))
     await account.assert_listings(remaining, remaining)
@@ -58,19 +54,15 @@ async def test_a_revocation_overtakes_objects_after_the_log_is_truncated(sites):
     await account.assert_listings(set(), set())
 
 
-@each_release
-async def test_a_new_policy_waits_for_earlier_object_changes(sites, version):
-    account = await Account().create(sites, version)
+async def test_a_new_policy_waits_for_earlier_object_changes(sites):
+    account = await Account().create(sites)
     await account.admin.PutUserPolicy(**ADA, PolicyName="p1", PolicyDocument=listing("Roles"))
     await account.assert_listings({"Users", "Groups"}, {"Users", "Groups", "Roles"})
 
 
-@each_release
 @pytest.mark.parametrize("is_new", [True, False])
-async def test_a_new_user_or_reactivated_key_waits_for_earlier_object_changes(
-    sites, version, is_new
-):
-    account = await Account().create(sites, version)
+async def test_a_new_user_or_reactivated_key_waits_for_earlier_object_changes(sites, is_new):
+    account = await Account().create(sites)
     if is_new:
         user = await account.admin.new_user("bob", listing("Users", "Groups"))
         account.remote = user.at(account.us.site.gateway)
@@ -165,9 +157,8 @@ async def test_trust_policies_and_sessions_follow_the_order(sites):
         may_list_users(session)
 
 
-@each_release
-async def test_a_session_revocation_overtakes_objects(sites, version):
-    account = await Account().create(sites, version)
+async def test_a_session_revocation_overtakes_objects(sites):
+    account = await Account().create(sites)
     there, key_id = account.us.site.gateway, account.ada.key_id
     requester = resolve_credentials(there, key_id, None, 0).requester
     caller = Caller(Access(requester, "sts:GetSessionToken", None, EMPTY_CONTEXT), key_id, None)

@@ -1,5 +1,7 @@
 """Changes that are repeated, or that arrive together, do not expose an object early."""
 
+from dataclasses import replace
+
 import pytest
 
 from rucket.model.buckets.configurations import ACL, POLICY
@@ -53,7 +55,8 @@ async def test_a_service_key_waits_if_it_was_widened_before_it_arrived(
     sites, path, secret, before, after
 ):
     account = await Account().create(sites)
-    await add_key(account, NEW, is_service_key=True, **before)
+    first = replace(NEW, secret_access_key="the-first-secret") if secret else NEW
+    await add_key(account, first, is_service_key=True, **before)
     await account.eu.put("secret")
     await change_service_key(account, NEW, secret, **after)
     await account.send(path)

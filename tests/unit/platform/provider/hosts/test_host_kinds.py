@@ -212,7 +212,6 @@ def test_a_region_that_is_down_gets_another_release(
     asks = f"operation=$(tail -n 1 | cut -d '\"' -f 4); echo $operation >> {asked}"
     ssh(monkeypatch, tmp_path, f"{asks}; cat {tmp_path}/$operation")
     monkeypatch.setattr("rucket_platform.substrates.rolling_restarts._ELECTION_TIMEOUT_S", 0.1)
-    monkeypatch.setattr("rucket_platform.hosts.nodes._HEALTH_WAIT_S", 0.1)
     hosts = {name: {"name": name, "address": f"10.0.0.{n}"} for n, name in enumerate(names, 1)}
     declared = node("eu-1", hosts=hosts, release="old", sections=sections, start_timeout_s=5)
     more = {"bind": "0.0.0.0", "s3_region": "eu", "data_dir": "/", "certificate": None}

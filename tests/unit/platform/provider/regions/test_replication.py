@@ -297,13 +297,6 @@ def test_the_data_check_tolerates_only_a_brief_outage(tmp_path):
         _remove_after_polls(tmp_path / "long", (503, {}), timeout_s=0)
 
 
-def test_a_release_that_ignores_the_data_check_must_be_upgraded_first(tmp_path):
-    unchecked = {"regions": [{"name": "us-east-1", "result": "equal"}]}
-
-    with pytest.raises(ResourceRefused, match=r"cannot check stored data.*0\.4\.0.*REGIONS=eu"):
-        _remove_after_polls(tmp_path, (200, unchecked), timeout_s=60)
-
-
 def test_a_rename_is_refused_before_the_handover(tmp_path):
     substrate = FakeSubstrate()
     kind = ReplicationKind(NodeKind(substrate), HelmReleases())

@@ -38,7 +38,6 @@ POLICY = documents.POLICY
 BLOCK = encode_configuration(PublicAccessBlock(*[True] * 4))
 STRANGER = Requester("stranger", "stranger", "", account_id="1" * 12)
 YEAR_2100_MS = 4_102_444_800_000
-each_release = pytest.mark.parametrize("version", [6, 7])
 
 
 def attributes(region):
@@ -46,15 +45,14 @@ def attributes(region):
     return version.acl, version.legal_hold, version.retention, version.history
 
 
-async def pair(sites, version=7):
-    eu, us = await connected(sites, "eu", "us", last_version=version)
+async def pair(sites):
+    eu, us = await connected(sites, "eu", "us")
     return eu, us, eu.links["us"]
 
 
-@each_release
 @pytest.mark.parametrize("change", [(POLICY, None), (documents.PUBLIC_ACCESS_BLOCK, BLOCK)])
-async def test_a_restriction_overtakes_objects(sites, version, change):
-    eu, us, link = await pair(sites, version)
+async def test_a_restriction_overtakes_objects(sites, change):
+    eu, us, link = await pair(sites)
     await eu.configure(POLICY, public(""))
     await deliver_all(eu, us)
     assert us.allows("secret")
@@ -64,9 +62,8 @@ async def test_a_restriction_overtakes_objects(sites, version, change):
     assert not us.allows("secret")
 
 
-@each_release
-async def test_a_bucket_is_published_only_after_its_secrets_are_deleted(sites, version):
-    eu, us, link = await pair(sites, version)
+async def test_a_bucket_is_published_only_after_its_secrets_are_deleted(sites):
+    eu, us, link = await pair(sites)
     await eu.delete("secret")
     await eu.configure(POLICY, public(""))
     await link.run_lane()
@@ -76,9 +73,8 @@ async def test_a_bucket_is_published_only_after_its_secrets_are_deleted(sites, v
     assert EARLIER_ACCESS not in us.bucket().configurations
 
 
-@each_release
-async def test_a_grant_does_not_wait_for_another_bucket(sites, version):
-    eu, us, link = await pair(sites, version)
+async def test_a_grant_does_not_wait_for_another_bucket(sites):
+    eu, us, link = await pair(sites)
     await eu.create("busy")
     await eu.put("backlog", "busy")
     await link.run_lane()
@@ -217,9 +213,8 @@ async def test_the_job_list_shows_a_pending_grant(sites):
     assert not back.lane.job().holds()
 
 
-@each_release
-async def test_the_deletion_of_a_bucket_does_not_overtake_its_objects(sites, version):
-    eu, us, link = await pair(sites, version)
+async def test_the_deletion_of_a_bucket_does_not_overtake_its_objects(sites):
+    eu, us, link = await pair(sites)
     before = bucket_state(us.site.index, "bucket")
     await eu.delete("secret")
     await eu.commit(DeleteBucket, "bucket")
@@ -227,18 +222,16 @@ async def test_the_deletion_of_a_bucket_does_not_overtake_its_objects(sites, ver
     assert bucket_state(us.site.index, "bucket") == before
 
 
-@each_release
-async def test_locks_overtake_objects_but_their_releases_do_not(sites, version):
-    eu, us, link = await pair(sites, version)
+async def test_locks_overtake_objects_but_their_releases_do_not(sites):
+    eu, us, link = await pair(sites)
     await eu.put("backlog")
-    retention = Retention("COMPLIANCE" if version == 6 else "GOVERNANCE", YEAR_2100_MS)
+    retention = Retention("GOVERNANCE", YEAR_2100_MS)
     await eu.configure(documents.OBJECT_LOCK, b"enabled")
     await eu.change("secret", legal_hold=True, retention=retention)
     await link.run_lane()
     assert documents.OBJECT_LOCK in us.bucket().configurations
     await eu.change("secret", legal_hold=False)
-    if version == 7:
-        await eu.change("secret", retention=Retention("GOVERNANCE", YEAR_2100_MS - 1))
+    await eu.change("secret", retention=Retention("GOVERNANCE", YEAR_2100_MS - 1))
     await link.run_lane()
     assert (us.version("secret").legal_hold, us.version("secret").retention) == (True, retention)
     await link.deliver()
@@ -289,9 +282,8 @@ async def test_a_narrowed_acl_overtakes_objects_after_its_version_has_ended(
     assert us.allows("tagged")
 
 
-@each_release
-async def test_removing_expiry_rules_overtakes_objects(sites, version):
-    eu, us, link = await pair(sites, version)
+async def test_removing_expiry_rules_overtakes_objects(sites):
+    eu, us, link = await pair(sites)
     await eu.configure(documents.LIFECYCLE, b"rules")
     await deliver_all(eu, us)
     assert documents.LIFECYCLE in us.bucket().configurations

@@ -33,12 +33,6 @@ async def test_the_status_shows_when_a_grant_works_in_the_other_region(sites):
     assert "Roles" in await account.remote.may_list()
 
 
-async def test_the_status_does_not_vouch_for_a_region_that_cannot_report(sites):
-    account = await Account().create(sites, 6)
-    await account.link.run_lane()
-    assert status(account) == ("unknown", 0)
-
-
 async def test_the_status_does_not_vouch_for_a_region_during_a_full_sync(sites):
     account = await Account().create(sites)
     _, hlc = applied_position(account.eu.site.index)

@@ -44,9 +44,7 @@ async def test_a_transfer_of_an_earlier_release_is_resumed_with_the_fixed_size(s
     assert await _open(site, MIB) == first
 
 
-@pytest.mark.parametrize(
-    ("version", "size_bytes"), [(6, MIB), (7, -1), (7, PIECE_SIZE_BYTES_MAX + 1)]
-)
-async def test_the_fixed_size_applies_if_a_proposal_is_not_supported(sites, version, size_bytes):
-    site = await _joined(sites, version=version)
+@pytest.mark.parametrize("size_bytes", [-1, PIECE_SIZE_BYTES_MAX + 1])
+async def test_the_fixed_size_applies_if_a_proposal_is_not_supported(sites, size_bytes):
+    site = await _joined(sites)
     assert (await _open(site, size_bytes)).piece_size_bytes == 0

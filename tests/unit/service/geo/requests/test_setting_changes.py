@@ -10,13 +10,11 @@ from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.key_messages import KeyReply, ObjectRef
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
-from rucket.service.geo.progress.status import _view_guarantees
 from rucket.service.geo.progress.stream_notes import STATE, UNREACHABLE, StreamState
 from rucket.service.geo.sending import peers
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.job_controls import pause_job
-from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import find_bucket
 from tests.unit.jobs.regions.restrictions.lanes import remove
 from tests.unit.service.geo.requests.clients import (
@@ -293,17 +291,3 @@ async def test_a_grant_stays_pending_if_a_peer_returns_without_the_deletion(site
     await meet(eu, us)
 
     assert await us.readable() == set()
-
-
-async def test_an_older_region_receives_nothing_new_and_the_status_names_it(sites):
-    eu, us = await gateways(sites, last_version=GUARANTEES_VERSION - 1)
-    before = eu.call_count()
-    await _publish(eu)
-    await _publish(eu)
-    await meet(eu, us)
-
-    batches = eu.region.links["us"].batches[before:]
-    assert not any(each.requests or each.is_early or each.removals_in for each in batches)
-    assert await us.readable() == BOTH
-    view = _view_guarantees(eu.region.site.index, eu.context.settings)
-    assert (view.in_force, view.reason[-4:]) == (False, ": us")

@@ -45,9 +45,8 @@ def _iam_changes(policy_arn):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("version", [5, 6])
-async def test_iam_revocations_stay_in_force(sites, version):
-    eu, us = await sites.add("eu", version), await sites.add("us", version)
+async def test_iam_revocations_stay_in_force(sites):
+    eu, us = await sites.add("eu"), await sites.add("us")
     await settle(eu, us)
 
     async def call(site, action, parameters):

@@ -31,6 +31,7 @@ from rucket.backup.succession import Predecessor, find_predecessor, require_succ
 from rucket.config.tables.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.host import SYSTEM_HOST, Host
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.model.errors import (
@@ -138,7 +139,7 @@ def open_target(
             raise ConfigurationError(
                 f"{location} is inside the data directory: choose a backup target outside it"
             )
-        if (path / MANIFEST_NAME).exists():
+        if file_status.exists(path / MANIFEST_NAME):
             raise ConfigurationError(
                 f"{location} contains a single-node backup: choose another directory"
             )

@@ -41,6 +41,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
 from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.devices.node_devices import open_node_devices
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import (
@@ -384,13 +385,13 @@ def _check_target_directory(target: Path, data_dir: Path) -> None:
         raise ConfigurationError(
             f"{target} is inside the data directory: choose a backup directory outside it"
         )
-    if target.exists():
-        if not target.is_dir():
+    if file_status.exists(target):
+        if not file_status.is_dir(target):
             raise ConfigurationError(f"{target} is not a directory")
         disk, directory = OsDisk(), str(target)
         owned = set(disk.list_directory(directory, layout.NODE_BACKUP))
         # A data directory also has a lock file and checkpoints.
-        was_started = {LOCK, CHECKPOINTS} <= owned and not (target / IDENTITY).exists()
+        was_started = {LOCK, CHECKPOINTS} <= owned and not file_status.exists(target / IDENTITY)
         if MANIFEST_NAME in owned or was_started:
             return
         unexpected = set(list_content(disk, directory, layout.NODE_BACKUP)) - owned

@@ -37,6 +37,7 @@ from rucket.backup.node_files import (
 from rucket.backup.restored_devices import RestoredDevices
 from rucket.datadir.access import check_mounts, prepare_data_directory
 from rucket.datadir.data_directory import LOCK_NAME, SEALING_KEY_SIZE_BYTES, DataDirectory
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
@@ -89,7 +90,7 @@ class Restored(NamedTuple):
 
 def is_backup(directory: Path) -> bool:
     """Whether a directory contains a complete backup."""
-    return (directory / MANIFEST_NAME).is_file()
+    return file_status.is_file(directory / MANIFEST_NAME)
 
 
 def _manifest_of(disk: Disk, source: Path) -> BackupManifest:
@@ -132,9 +133,9 @@ def restore(
     """
     disk = OsDisk()
     manifest = _manifest_of(disk, source)
-    if data_dir.exists() and set(list_content(disk, str(data_dir), layout.DATA_DIRECTORY)) - {
-        LOCK_NAME
-    }:
+    if file_status.exists(data_dir) and set(
+        list_content(disk, str(data_dir), layout.DATA_DIRECTORY)
+    ) - {LOCK_NAME}:
         raise ConfigurationError(
             f"{data_dir} isn't empty: restore into a new directory, or move this directory "
             "elsewhere. You can delete the directory if it is left over from an interrupted "

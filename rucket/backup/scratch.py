@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.gc_lock import LOCK, locked_for_backup
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import BackupTargetError, DeviceError, StorageFullError
@@ -41,7 +42,7 @@ def scratch_directory(settings: Settings, disk: Disk) -> Iterator[str]:
 def clear_scratch(settings: Settings) -> None:
     """Removes the temporary files left on this node by a killed backup or restore."""
     directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
-    if Path(directory).is_dir():
+    if file_status.is_dir(Path(directory)):
         with (
             suppress(BackupTargetError, DeviceError, StorageFullError),
             scratch_directory(settings, OsDisk()),

@@ -26,6 +26,7 @@ from rucket.config.root_key import with_existing_secret
 from rucket.config.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
 from rucket.config.tables.declare import DOCUMENT_KEYS
 from rucket.config.text_files import parse_toml, read_text
+from rucket.disk import file_status
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.validation.units import syntax_hint
 
@@ -125,7 +126,7 @@ def _read_file(file: Path | None) -> _Source:
 
 def _file_exists(file: Path) -> bool:
     try:
-        return file.is_file()
+        return file_status.is_file(file)
     except PermissionError as error:
         if file.is_absolute():
             raise PermissionError(

@@ -32,6 +32,7 @@ from rucket.datadir.data_directory import LOCK_NAME
 from rucket.datadir.ownership import mark_takeover
 from rucket.datadir.remembered_mounts import remember_mounts
 from rucket.devices.node_devices import prepare_node_devices
+from rucket.disk import file_status
 from rucket.disk.copy_on_write import disable_copy_on_write
 from rucket.disk.os_disk import OsDisk, pin_directory
 from rucket.model.errors import OperatingError
@@ -68,7 +69,7 @@ def run_server(
     settings.outbound.activate()
     settings = check_machine(settings)
     DECLARATIONS.prepare(read_declarations(settings))
-    is_first_start = not (settings.storage.data_dir / LOCK_NAME).exists()
+    is_first_start = not file_status.exists(settings.storage.data_dir / LOCK_NAME)
     if is_first_start:  # check first, so that a refused start creates no directory
         settings = _check_data_and_addresses(settings)
     lock_descriptor = prepare_data_directory(settings.storage.data_dir)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.ownership import warn_of_takeover
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
     DataDirectoryError,
@@ -77,7 +78,7 @@ def check_location(path: Path) -> None:
     nearest = path
     while not os.path.lexists(nearest):
         nearest = nearest.parent
-    reason = None if nearest.is_dir() else errno.ENOTDIR
+    reason = None if file_status.is_dir(nearest) else errno.ENOTDIR
     if reason is None and not os.access(nearest, os.W_OK | os.X_OK, effective_ids=True):
         reason = errno.EACCES
     if reason is not None:

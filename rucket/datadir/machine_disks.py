@@ -29,6 +29,7 @@ from rucket.datadir.machine_records import (
     decode_record,
     merge_records,
 )
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError, OperatingError, UnknownFormatError
@@ -100,7 +101,7 @@ def inspect_disk(path: Path, *, may_wake: bool = True) -> DiskState:
             # The first disk keeps the directory names of the single server.
             raft_log = DataDirectory(str(path), OsDisk()).raft_log
             is_used = bool(record.store.recoveries) or os.path.lexists(raft_log)
-        nearest = next(each for each in (path, *path.parents) if each.exists())
+        nearest = next(each for each in (path, *path.parents) if file_status.exists(each))
         space = SpaceBudget.measure(OsDisk(), str(nearest))
         if record is not None and is_used:
             return DiskState(record, is_used=True, space=space, has_short_record=is_short)
@@ -162,7 +163,7 @@ def _content(path: Path) -> tuple[str, ...]:
         if not layout.MACHINE_DISK.has_file(name)
         and (
             name.startswith(".")
-            or not (path / name).is_dir()
+            or not file_status.is_dir(path / name)
             or list_content(disk, str(path / name), layout.Layout())
         )
     )

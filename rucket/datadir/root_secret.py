@@ -9,6 +9,7 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError
 from rucket.store.small_documents import create_small_file, read_small_file
@@ -71,6 +72,6 @@ def discard_root_secret(data_dir: Path) -> None:
         OperatingError: the file cannot be deleted.
     """
     path, disk = root_secret_path(data_dir), OsDisk()
-    if path.exists():
+    if file_status.exists(path):
         disk.remove(str(path))
         disk.sync_directory(str(path.parent))

@@ -11,6 +11,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, override
 
+from rucket.disk import file_status
 from rucket.disk.direct_writes import PageBuffers
 from rucket.disk.os_file import OsFile, device_errors
 from rucket.disk.physical_disks import DiskTopology
@@ -150,7 +151,7 @@ class OsDisk(Disk):
             if directory.is_relative_to(marker.parent) and not os.path.lexists(marker):
                 raise DeviceError(f"cannot create {path} without {marker}. Is the disk mounted?")
         missing = []
-        while not directory.exists():
+        while not file_status.exists(directory):
             missing.append(directory)
             directory = directory.parent
         # A process may have created the existing ancestor and been killed before syncing its

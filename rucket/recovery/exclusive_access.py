@@ -10,6 +10,7 @@ from rucket.datadir.access import DataDirectoryInUseError, prepare_data_director
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.datadir.ownership import check_ownership
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, DataDirectoryError
 
@@ -37,7 +38,9 @@ def offline(
         UnknownFormatError: a newer release wrote the directory.
     """
     try:
-        is_found = (data_dir / "rucket.json").is_file() or (data_dir / "wal").is_dir()
+        is_found = file_status.is_file(data_dir / "rucket.json") or file_status.is_dir(
+            data_dir / "wal"
+        )
     except PermissionError:
         is_found = True  # The check of the ownership explains this error.
     if not is_found:

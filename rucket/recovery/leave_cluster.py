@@ -27,6 +27,7 @@ from rucket.cluster.log.snapshot_install import (
 from rucket.cluster.stored_share import holds_only_share
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
 from rucket.datadir.data_directory import DataDirectory
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.names import ID_SIZE_BYTES
@@ -203,7 +204,7 @@ def restore_archive(data_dir: Path, archive: Path) -> None:
         forget_cluster(disk, directory.raft_log)
         # The archive stays whole, and the node has no Raft log until everything else is in place.
         for path in (*_metadata_paths(directory), directory.raft_log):
-            if (source := archive / posixpath.basename(path)).exists():
+            if file_status.exists(source := archive / posixpath.basename(path)):
                 shutil.copytree(source, f"{unused}/copy")
                 os.sync()
                 disk.rename(f"{unused}/copy", path)

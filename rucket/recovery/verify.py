@@ -19,6 +19,7 @@ from rucket.datadir.data_directory import SEALING_KEY_SIZE_BYTES, DataDirectory
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import NodeDevices, open_node_devices
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model import layout
@@ -241,7 +242,7 @@ def _check_master_keys(registry: KeyRegistry, index: IndexCheck, report: VerifyR
 
 
 def _report_quarantine(directory: Path, report: VerifyReport) -> None:
-    if directory.is_dir() and (
+    if file_status.is_dir(directory) and (
         count := len(list_directory_or_empty(OsDisk(), str(directory), layout.BLOB_FILES))
     ):
         report.notes.append(

@@ -58,7 +58,8 @@ _UNREPORTED_EVENTS: Final = frozenset(
     s3:LifecycleTransition s3:ObjectRestore:Completed s3:ObjectRestore:Delete s3:Replication:*
     s3:Replication:OperationFailedReplication s3:Replication:OperationMissedThreshold
     s3:Replication:OperationNotTracked s3:Replication:OperationReplicatedAfterThreshold
-    s3:ObjectRetention:Put
+    s3:ObjectRetention:Put s3:MultipartUpload:* s3:MultipartUpload:Aborted
+    s3:MultipartUpload:PartCopied s3:MultipartUpload:PartUploaded
     """.split()
 )
 """S3 events that can occur in Rucket but are not reported."""

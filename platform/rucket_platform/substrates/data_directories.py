@@ -14,6 +14,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from rucket.disk import file_status
 from rucket.model import layout
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ def content_of(path: str) -> str:
 
 def has_content(path: Path) -> bool:
     """Whether `path` is a directory with more than the housekeeping files of other programs."""
-    return path.is_dir() and bool(_content(path))
+    return file_status.is_dir(path) and bool(_content(path))
 
 
 def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
@@ -89,18 +90,18 @@ def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
 def holds_store(path: str) -> bool:
     """Whether a server has initialized this data directory, and the directory is not retired."""
     names = (_IDENTITY, _MACHINE_IDENTITY)
-    return content_of(path) == USED and any((Path(path) / name).exists() for name in names)
+    return content_of(path) == USED and any(file_status.exists(Path(path) / name) for name in names)
 
 
 def is_identified(directory: Path) -> bool:
     """Whether a file shows that a server has used this directory for its data or as a device."""
     names = (*_IDENTITIES, CLAIM)
-    return any((directory / name).exists() for name in names)
+    return any(file_status.exists(directory / name) for name in names)
 
 
 def ambiguous_files(directory: Path) -> list[Path]:
     """Return the files that `delete` keeps, because only their common names point to Rucket."""
-    if not directory.is_dir() or is_identified(directory):
+    if not file_status.is_dir(directory) or is_identified(directory):
         return []
     return sorted(entry for entry in directory.iterdir() if _STATUS_FILE.fullmatch(entry.name))
 
@@ -125,7 +126,7 @@ def store_of(disk: Path) -> str | None:
 def linked_entries(directory: Path) -> list[Path]:
     """Return the symbolic links behind which `delete` would leave Rucket's files."""
     layouts = _layouts_of(directory)
-    entries = sorted(directory.iterdir()) if directory.is_dir() else []
+    entries = sorted(directory.iterdir()) if file_status.is_dir(directory) else []
     return [
         entry
         for entry in entries
@@ -148,12 +149,12 @@ def unrelated_file(data_dir: Path) -> Path | None:
 def _files_outside_stores(directory: Path) -> Iterator[Path]:
     """Yield the files below `directory`, except those in a node's data directory or device."""
     with contextlib.suppress(OSError):
-        if any((directory / name).exists() for name in _IDENTITIES):
+        if any(file_status.exists(directory / name) for name in _IDENTITIES):
             return
         for entry in directory.iterdir():
             if entry.name == CLAIM or layout.HOUSEKEEPING.fullmatch(entry.name):
                 continue
-            if entry.is_dir() and not entry.is_symlink():
+            if file_status.is_dir(entry) and not entry.is_symlink():
                 yield from _files_outside_stores(entry)
             else:
                 yield entry
@@ -189,7 +190,7 @@ def delete(directory: Path) -> None:
     Raises:
         OSError: A file could not be deleted.
     """
-    if directory.is_dir():
+    if file_status.is_dir(directory):
         _remove_own(directory, _layouts_of(directory), keep=ambiguous_files(directory))
         (directory / _MARKER).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
@@ -205,11 +206,11 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
     for pattern in patterns:
         subdirectory, _, name = pattern.rpartition("/")
         parent = directory / subdirectory
-        if not parent.is_dir() or (subdirectory and parent.is_symlink()):
+        if not file_status.is_dir(parent) or (subdirectory and parent.is_symlink()):
             continue
         for entry in parent.iterdir():
             if fnmatchcase(entry.name, name) or (
-                fnmatchcase(entry.name, f"{name}.new") and not entry.is_dir()
+                fnmatchcase(entry.name, f"{name}.new") and not file_status.is_dir(entry)
             ):
                 _remove(entry)
         if subdirectory:
@@ -219,17 +220,21 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
 
 def _layouts_of(directory: Path) -> tuple[layout.Layout, ...]:
     data = (layout.DATA_DIRECTORY, _CLAIMS)
-    if (directory / _MACHINE_IDENTITY).exists():
+    if file_status.exists(directory / _MACHINE_IDENTITY):
         return (layout.MACHINE_DISK, _CLAIMS)
-    if not (directory / _DEVICE_IDENTITY).exists():
+    if not file_status.exists(directory / _DEVICE_IDENTITY):
         return data
-    return (layout.DEVICE, *(data if (directory / _IDENTITY).exists() else ()))
+    return (layout.DEVICE, *(data if file_status.exists(directory / _IDENTITY) else ()))
 
 
 def _subdirectory(entry: Path, layouts: Sequence[layout.Layout]) -> layout.Layout | None:
     """Return the layout of one of Rucket's subdirectories, or None for any other entry."""
     inner = next(filter(None, (each.subdirectory(entry.name) for each in layouts)), None)
-    return inner if inner is not None and not entry.is_symlink() and entry.is_dir() else None
+    return (
+        inner
+        if inner is not None and not entry.is_symlink() and file_status.is_dir(entry)
+        else None
+    )
 
 
 def _remove_own(
@@ -244,7 +249,11 @@ def _remove_own(
         inner = _subdirectory(entry, layouts)
         if inner is None:
             is_own = any(each.has_file(entry.name) for each in (*layouts, layout.TEMPORARY_FILES))
-            if is_own and entry not in keep and (entry.is_symlink() or not entry.is_dir()):
+            if (
+                is_own
+                and entry not in keep
+                and (entry.is_symlink() or not file_status.is_dir(entry))
+            ):
                 entry.unlink(missing_ok=True)
         elif layout.MACHINE_DISK in layouts or not _is_live_store(entry):
             _remove_own(entry, (inner,))
@@ -253,7 +262,7 @@ def _remove_own(
 
 
 def _is_live_store(directory: Path) -> bool:
-    return (directory / _IDENTITY).exists() and not (directory / _MARKER).exists()
+    return file_status.exists(directory / _IDENTITY) and not file_status.exists(directory / _MARKER)
 
 
 def _remove(entry: Path) -> bool:
@@ -261,7 +270,7 @@ def _remove(entry: Path) -> bool:
 
     Returns True if the path was deleted completely.
     """
-    if entry.is_symlink() or not entry.is_dir():
+    if entry.is_symlink() or not file_status.is_dir(entry):
         entry.unlink()
         return True
     if _is_live_store(entry):

@@ -25,6 +25,7 @@ from rucket.daemon.machine.running_node import stranded_devices_beside
 from rucket.daemon.scratch_store import scratch_store
 from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
+from rucket.disk import file_status
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.creation import THREAD_COUNT
@@ -47,7 +48,7 @@ def has_cluster_backups(location: str) -> bool:
     targets support only that kind of backup.
     """
     return location.startswith(S3_SCHEME) or any(
-        (Path(location) / name).is_dir() for name in (COMPLETE, UNFINISHED)
+        file_status.is_dir(Path(location) / name) for name in (COMPLETE, UNFINISHED)
     )
 
 

@@ -20,6 +20,7 @@ from rucket.cli.imports.connections import (
 from rucket.cli.imports.objects import parse_buckets
 from rucket.cli.imports.output import ImportProgress, printable
 from rucket.console.formatting import format_bytes
+from rucket.disk import file_status
 from rucket.importer.objects.comparison import (
     MAY_BE_DELETED,
     BucketComparison,
@@ -224,7 +225,7 @@ def copy_versions(
 
 
 def _read_selection(path: Path, bucket: str) -> Iterator[tuple[str, str]]:
-    if not path.is_file():
+    if not file_status.is_file(path):
         raise ConfigurationError(f"--from {path} is not a regular file")
     number = 0
     try:

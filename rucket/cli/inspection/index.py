@@ -14,6 +14,7 @@ from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import DataDirOption
 from rucket.config.sources import load_settings
 from rucket.datadir.metadata_mode import require_embedded_mode
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
@@ -82,7 +83,7 @@ def inspect_index(
 
 
 def _dump(index: SqliteIndexReader, path: Path) -> None:
-    if path.exists():
+    if file_status.exists(path):
         raise ConfigurationError(f"--dump: {path} already exists")
     disk = OsDisk()
     pace = guard_space(disk, index, str(path.absolute().parent))

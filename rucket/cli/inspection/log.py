@@ -9,6 +9,7 @@ import typer
 
 from rucket.cli.admin.options import Format
 from rucket.cli.inspection.values import printable, time_of, to_json_line
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, UnknownFormatError
 from rucket.state.commands import MalformedCommandError, decode_command
@@ -53,7 +54,7 @@ def inspect_log(
 
 def _segments(path: Path) -> tuple[Path, str | None]:
     """Returns the log directory, and the segment name if `path` is a single segment."""
-    if path.is_file():
+    if file_status.is_file(path):
         return path.parent, path.name
     for directory in (path / _LOG_DIRECTORY, path):
         if segment_names(OsDisk(), str(directory)):

@@ -28,6 +28,7 @@ from rucket.config.tables.section import INITIAL_SECRET, SHARED_SECRET_LENGTH_MI
 from rucket.config.tables.storage import DeviceSettings
 from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
+from rucket.disk import file_status
 from rucket.model import layout
 from rucket.model.encoding.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
@@ -879,7 +880,7 @@ def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[Buck
     data_dir = settings.storage.data_dir
     devices = [each.path for each in settings.storage.devices]
     devices.append(Path(settings.backup.target))
-    for path in sorted(data_dir.iterdir()) if data_dir.is_dir() else ():
+    for path in sorted(data_dir.iterdir()) if file_status.is_dir(data_dir) else ():
         is_in_use = any(each.is_relative_to(path.absolute()) for each in devices)
         is_in_use |= bool(settings.is_one_machine and layout.DEVICE.subdirectory(path.name))
         if is_in_use or layout.DATA_DIRECTORY.subdirectory(path.name):

@@ -16,6 +16,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.access import is_in_use
+from rucket.disk import file_status
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
@@ -59,7 +60,7 @@ def _copy(disk: OsDisk, source: Path, target: Path) -> None:
     for entry in source.iterdir():
         if entry.name in _LEFT_BEHIND:
             continue
-        if entry.is_dir():
+        if file_status.is_dir(entry):
             _copy(disk, entry, target / entry.name)
         else:
             shutil.copyfile(entry, target / entry.name)

@@ -14,7 +14,6 @@ The threat model is in docs/internals/decisions/0020-bulk-connections.md.
 from __future__ import annotations
 
 import struct
-from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from cryptography.exceptions import InvalidTag
@@ -68,19 +67,6 @@ def create_record_layer(
         RecordWriter(keys_of(own), is_encrypted=is_encrypted),
         RecordReader(keys_of(other), is_encrypted=is_encrypted),
     )
-
-
-@cache
-def _can_decrypt_in_place() -> bool:
-    """Tests a feature that OpenSSL has, but that `cryptography` does not document."""
-    cipher, nonce = AESGCM(bytes(_KEY_SIZE_BYTES)), bytes(_NONCE_SIZE_BYTES)
-    data = bytes(range(251)) * 20
-    sealed = memoryview(bytearray(cipher.encrypt(nonce, data, None)))
-    try:
-        cipher.decrypt_into(nonce, sealed, None, sealed[: len(data)])
-    except BufferError, InvalidTag, TypeError, ValueError:
-        return False
-    return sealed[: len(data)] == data
 
 
 class _Keys:
@@ -205,11 +191,7 @@ class RecordReader:
         header = self._keys.cipher.decrypt(nonce, staged[SIZES.size : end], self._sizes)
         if self._is_encrypted and body_bytes:
             body_bytes += TAG_SIZE_BYTES
-        if body_bytes >= _ALIGNED_BODY_BYTES_MIN:
-            message = page_aligned(header_bytes + body_bytes, header_bytes)
-        else:
-            message = memoryview(uninitialized(header_bytes + body_bytes))
-        self._message = message
+        self._message = message = _new_message(header_bytes, body_bytes)
         arrived = staged[end : end + body_bytes]
         message[:header_bytes] = header
         message[header_bytes : header_bytes + len(arrived)] = arrived
@@ -222,8 +204,13 @@ class RecordReader:
         if not (self._is_encrypted and body_bytes):
             return message
         sealed, nonce = message[header_bytes:], self._keys.next_nonce(body_bytes)
-        if _can_decrypt_in_place():
-            self._keys.cipher.decrypt_into(nonce, sealed, self._sizes, sealed[:body_bytes])
-        else:
-            sealed[:body_bytes] = self._keys.cipher.decrypt(nonce, sealed, self._sizes)
-        return message[:-TAG_SIZE_BYTES]
+        plain = _new_message(header_bytes, body_bytes)
+        plain[:header_bytes] = message[:header_bytes]
+        self._keys.cipher.decrypt_into(nonce, sealed, self._sizes, plain[header_bytes:])
+        return plain
+
+
+def _new_message(header_bytes: int, body_bytes: int) -> memoryview:
+    if body_bytes >= _ALIGNED_BODY_BYTES_MIN:
+        return page_aligned(header_bytes + body_bytes, header_bytes)
+    return memoryview(uninitialized(header_bytes + body_bytes))

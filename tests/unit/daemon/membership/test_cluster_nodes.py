@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import re
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
@@ -101,7 +102,7 @@ def test_a_node_publishes_its_location_and_placement(
 
     monkeypatch.setattr(region_nodes_module, "POLL_INTERVAL_S", 0.01)
     asyncio.run(scenario())
-    assert "placement 2 copies, zone-aware, but the cluster uses 4 copies" in caplog.text
+    assert re.search("placement 2 copies, zone-aware.*but the cluster uses 4 copies", caplog.text)
 
 
 async def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(

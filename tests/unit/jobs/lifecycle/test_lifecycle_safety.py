@@ -148,7 +148,9 @@ async def two_regions(sites, versioning, **actions):
 
 def lifecycle(bucket, link=None, before_commit=None, observer=None):
     context = bucket.site.gateway
-    context = replace(context, commits=Interrupted(context.commits, before_commit))
+    context = replace(
+        context, commits=Interrupted(context.commits, before_commit, commands.DeleteObject)
+    )
     observer = Observer() if observer is None else observer
     return LifecyclePass(context, observer, 1, regions=[link] if link else [], region_tasks=link)
 

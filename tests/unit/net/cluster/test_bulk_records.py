@@ -74,16 +74,6 @@ def test_a_large_body_is_received_on_a_page_boundary(*, is_encrypted: bool) -> N
     assert address_of(message[len(b"head") :]) % PAGE_SIZE_BYTES == 0
 
 
-def test_a_body_is_copied_if_it_cannot_be_decrypted_in_place(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    assert bulk_records._can_decrypt_in_place()
-    monkeypatch.setattr(bulk_records, "_can_decrypt_in_place", lambda: False)
-    writer, reader = _pair()
-
-    assert _feed(reader, _record(writer, b"head", b"body")) == [b"headbody"]
-
-
 def test_records_have_the_documented_format_across_a_key_update(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -67,6 +67,7 @@ class _Region:
         _, writer = await asyncio.open_connection(
             *self.addresses[name], ssl=tls, server_hostname=server_name(name)
         )
+        self.stack.callback(writer.close)
         self.stack.callback(writer.transport.abort)
         writer.write(b"".join(sent))
         return writer
@@ -74,6 +75,7 @@ class _Region:
     async def open(self) -> asyncio.StreamWriter:
         """Whoever finds the port of `a`."""
         _, writer = await asyncio.open_connection(*self.addresses["a"])
+        self.stack.callback(writer.close)
         self.stack.callback(writer.transport.abort)
         return writer
 

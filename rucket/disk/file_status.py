@@ -1,7 +1,7 @@
 """Tests paths without mistaking an unreadable file for a missing file.
 
-`Path.exists`, `Path.is_file` and `Path.is_dir` return False for every error. A settings file without
-permission would be ignored, and a failing disk would look empty. These functions raise the error.
+`Path.exists`, `Path.is_file` and `Path.is_dir` return False for every error. An unreadable settings
+file would be ignored, and a failing disk would look empty. These functions raise the error.
 """
 
 from __future__ import annotations

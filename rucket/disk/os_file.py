@@ -10,6 +10,7 @@ import struct
 from functools import cache
 from typing import TYPE_CHECKING, override
 
+from rucket.disk import page_cache
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
     BufferQueue,
@@ -30,9 +31,8 @@ if TYPE_CHECKING:
 
 _NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _BUFFERS_PER_CALL_MAX = 512  # below IOV_MAX
-_CAN_PROBE_CACHE = hasattr(os, "RWF_NOWAIT")  # missing from Pythons built for old systems (conda)
 _UNSUPPORTED = frozenset({errno.EINVAL, errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP})
-_F_OFD_SETLK = 37  # missing from the fcntl module of the same Pythons
+_F_OFD_SETLK = 37  # missing from the fcntl module of conda's Python builds
 _FLOCK = struct.Struct("hhqqi4x")
 _PUNCH_HOLE_AND_KEEP_SIZE = 0x03
 _STAT_BLOCK_BYTES = 512
@@ -188,16 +188,8 @@ class OsFile(File):
 
     @override
     def read_cached_at(self, offset: int, size_bytes: int) -> Buffer | None:
-        if not _CAN_PROBE_CACHE:
-            return None
         data = self._read_buffers.acquire(size_bytes)
-        try:
-            count = os.preadv(self._descriptor, [data], offset, os.RWF_NOWAIT)
-        except OSError:
-            # The data is not cached, or the file system lacks RWF_NOWAIT. The caller falls back to
-            # read_at, which reports any real error.
-            return None
-        return data if count == size_bytes else None
+        return data if page_cache.read_if_cached(self._descriptor, data, offset) else None
 
     @override
     def sync_data(self) -> None:

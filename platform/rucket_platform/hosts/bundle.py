@@ -7,6 +7,7 @@ from importlib import resources
 
 _AGENT = "rucket_platform.hosts.agent"
 _SHARED = (
+    "rucket.disk.file_status",
     "rucket.model.layout",
     "rucket_platform.clients.front_control",
     "rucket_platform.substrates.data_directories",

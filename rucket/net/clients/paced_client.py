@@ -23,6 +23,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, override
 
 from rucket.net.clients.http_client import Connection, HttpClient
+from rucket.net.sockets.duplex_protocol import TCP_NOTSENT_LOWAT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -146,6 +147,6 @@ class PacedHttpClient(HttpClient):
         self._round_trip = self._round_trip or _ShortestRoundTrip()
         connection = _PacedConnection(self.host, self.port, self._round_trip)
         connection.sock = sock = super().connect().sock
-        with suppress(AttributeError, OSError):
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+        with suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
         return connection

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rucket.ports.duplex import DuplexHandler
 
 _READ_BYTES: Final = 512 * 1024
+TCP_NOTSENT_LOWAT: Final = 25  # Linux has the option, but conda's Python builds lack the constant.
 _UNSENT_BYTES_MAX: Final = 1024 * 1024
 """The maximum number of unsent bytes in the kernel's socket buffer. The buffer is limited because
 urgent messages cannot overtake data that is already in it.
@@ -33,9 +34,9 @@ _per_thread = threading.local()
 
 def limit_send_delay(sock: socket.socket) -> None:
     """Sends small messages immediately, and limits the data that can be queued ahead of them."""
-    with suppress(OSError, AttributeError):  # the connection may already be closed
+    with suppress(OSError):  # the connection may already be closed
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+        sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
 
 
 class DuplexProtocol(asyncio.BufferedProtocol, Duplex):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 
+from rucket.disk import page_cache
 from rucket.ports.index import ColdPageError
 
 _database_descriptors: dict[tuple[int, int], int] = {}
@@ -29,11 +30,8 @@ class ResidentPages:
     def read(self, size_bytes: int, offset: int) -> bytearray:
         """Returns a page, or raises ColdPageError. A blocking read then reports any real error."""
         page = bytearray(size_bytes)
-        try:
-            if os.preadv(self._descriptor, (page,), offset, os.RWF_NOWAIT) == size_bytes:
-                return page
-        except OSError:
-            pass
+        if page_cache.read_if_cached(self._descriptor, page, offset):
+            return page
         raise ColdPageError
 
     def close(self) -> None:
@@ -44,16 +42,11 @@ class ResidentPages:
 
 
 def can_detect_cold_pages(database_path: str) -> bool:
-    """Whether both this Python build and the file system support ``RWF_NOWAIT``."""
-    if not hasattr(os, "RWF_NOWAIT"):
-        return False
-    try:
-        os.preadv(_database_descriptor(database_path), (bytearray(1),), 0, os.RWF_NOWAIT)
-    except OSError:
-        # This includes EAGAIN. The caller has just read the first page, so a file system that
-        # refuses it would refuse all pages.
-        return False
-    return True
+    """Whether the file system supports ``RWF_NOWAIT``.
+
+    The caller has just read the first page, so a file system that refuses it refuses all pages.
+    """
+    return page_cache.read_if_cached(_database_descriptor(database_path), bytearray(1), 0)
 
 
 def _database_descriptor(path: str) -> int:

@@ -40,7 +40,8 @@ def proxy_request(request: ProxyRequest) -> ProxyResponse:
         with _opener().open(forwarded, timeout=timeout_s) as response:
             return {"status": response.status, "body": response.read().decode("utf-8", "replace")}
     except urllib.error.HTTPError as error:
-        return {"status": error.code, "body": error.read().decode("utf-8", "replace")}
+        with error:
+            return {"status": error.code, "body": error.read().decode("utf-8", "replace")}
 
 
 def read_metrics(request: MetricsRequest) -> MetricsResponse:

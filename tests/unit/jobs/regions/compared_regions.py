@@ -12,9 +12,7 @@ from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
 from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
-from rucket.model.messages.key_messages import KeyReply
 from rucket.model.messages.region_messages import (
-    Batch,
     RegionHandshake,
     decode_message,
     encode_message,
@@ -26,6 +24,7 @@ from rucket.service.geo.comparison.reports import request_comparison, view_compa
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.progress.stream_notes import SENT, STREAM_PREFIX
 from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery.key_histories import read_histories
 from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
@@ -125,7 +124,7 @@ class Region:
         return decode_message(received, CompareReply)
 
     async def read_keys(self, request):
-        return KeyReply((), Batch(self.name, (), ()), len(request.objects), "")
+        return read_histories(self.index, self.name, request)
 
     def handshake(self, _name):
         now_ms, version = self._deployment.clock.now_ms, cluster_version(self.index)

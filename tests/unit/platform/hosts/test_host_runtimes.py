@@ -65,7 +65,7 @@ def test_a_host_with_neither_python_nor_an_engine_is_told_both_remedies(host: Pa
     """As the shell there finds out."""
     del host
 
-    with pytest.raises(SubstrateError, match=r"neither Python 3\.11.*apt install podman"):
+    with pytest.raises(SubstrateError, match=r"neither Python 3\.15.*apt install podman"):
         call(EU, messages.FACTS, {"ports": [], "data_dir": "/"})
 
 
@@ -90,7 +90,7 @@ def test_a_declared_runtime_is_used_or_missed(host: Path) -> None:
 
     with pytest.raises(SubstrateError, match="`runtime` is podman, which is not installed"):
         call(replace(EU, runtime="podman"), messages.FACTS, {"ports": [], "data_dir": "/"})
-    with pytest.raises(SubstrateError, match=r"the host has no Python 3\.11 or newer"):
+    with pytest.raises(SubstrateError, match=r"the host has no Python 3\.15 or newer"):
         call(replace(EU, runtime="python"), messages.FACTS, {"ports": [], "data_dir": "/"})
     with pytest.raises(TopologyError, match="'lxc' is not python, podman or docker"):
         read_topology(declared([{**HOSTS[0], "runtime": "lxc"}], "a"))

@@ -7,6 +7,7 @@ With a section `[cluster]` it is a member: ready while a majority goes by the sa
 Into the file that `[stand_in] journal` names it writes when it starts, is ready and is stopped.
 """
 
+import json
 import os
 import signal
 import ssl
@@ -24,19 +25,25 @@ class Health(BaseHTTPRequestHandler):
     told: ClassVar[set[str]] = set()
 
     def do_GET(self) -> None:
+        if self.path.startswith("/_cluster/ok-to-stop"):
+            self.send_response(200)
+            self.end_headers()
+            verdict = {"is_safe": self._has_majority(spare_count=1), "reasons": ["No majority."]}
+            self.wfile.write(json.dumps(verdict).encode())
+            return
         is_ready = not self.settings.get("stand_in", {}).get("silent") and self._has_majority()
         if is_ready:
             note(self.settings, "ready")
         self.send_response(200 if is_ready else 503)
         self.end_headers()
 
-    def _has_majority(self) -> bool:
+    def _has_majority(self, spare_count: int = 0) -> bool:
         cluster = self.settings.get("cluster")
         if cluster is None:
             return True
         addresses = [peer.partition("=")[2] for peer in cluster["peers"]]
         same = [address for address in addresses if _send_request(address) == _known(cluster)]
-        return len(same) > len(addresses) // 2
+        return len(same) - spare_count > len(addresses) // 2
 
     def log_message(self, *_: object) -> None:
         return

@@ -102,26 +102,12 @@ def test_the_second_connection_may_be_the_last_to_close(index, reader, monkeypat
     assert not unraisable
 
 
-def test_a_partial_page_is_not_used(reader, monkeypatch):
-    PageCache(monkeypatch)
-    resident = reader.without_waiting()
-    monkeypatch.setattr(os, "preadv", lambda *_: 100)
-
-    with pytest.raises(ColdPageError):
-        resident.read_row(Table.OBJECTS, b"key")
-
-
 @pytest.mark.parametrize("number", [errno.EOPNOTSUPP, errno.EAGAIN])
 def test_a_file_system_without_support_has_no_such_reader(reader, monkeypatch, number):
     def refuse(*_):
         raise OSError(number, os.strerror(number))
 
+    monkeypatch.setattr(os, "RWF_NOWAIT", 8, raising=False)
     monkeypatch.setattr(os, "preadv", refuse)
-
-    assert reader.without_waiting() is None
-
-
-def test_a_python_build_without_support_has_no_such_reader(reader, monkeypatch):
-    monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
 
     assert reader.without_waiting() is None

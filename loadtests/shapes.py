@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-type Throughput = "Callable[[int, int], float]"
+type Throughput = Callable[[int, int], float]
 """A function that returns the successful requests per second for an interval of the run.
 
 The start and end of the interval are given in whole seconds.

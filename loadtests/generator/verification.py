@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from loadtests.generator.client import Listed, S3Client
     from loadtests.generator.transport import Response
 
-type Allowed = "Callable[[], Sequence[ObjectContent | None]]"
+type Allowed = Callable[[], Sequence[ObjectContent | None]]
 """Returns the valid results of a read so far, with the acknowledged content first.
 
 None stands for a deleted object.

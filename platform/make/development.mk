@@ -34,7 +34,7 @@ types: .venv/installed ## Check types with mypy --strict
 
 .PHONY: layers
 layers: .venv/installed ## Check the import contracts between layers
-	@.venv/bin/lint-imports --config .ci/import-contracts.toml
+	@.venv/bin/lint-imports .ci/import-contracts.toml
 
 .PHONY: chart-files
 chart-files: .venv/installed ## Update the chart's copies of the alerts and dashboards, and the manifest for clusters without Helm

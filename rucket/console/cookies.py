@@ -19,6 +19,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.decoders import msgpack_decoder
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ class Cookies:
         if not text:
             return None
         try:
-            raw = base64.urlsafe_b64decode(text + "==")
+            raw = from_base64url(text)
             nonce, sealed = raw[:_NONCE_SIZE_BYTES], raw[_NONCE_SIZE_BYTES:]
             packed = self._cipher.decrypt(nonce, sealed, purpose.encode())
             expires_ms, value = msgpack_decoder(tuple[int, msgspec.Raw]).decode(packed)

@@ -6,12 +6,12 @@ that users have uploaded. A request therefore needs a token that only the consol
 
 from __future__ import annotations
 
-import base64
 import hmac
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from rucket.console.api import ApiError
+from rucket.model.encoding.base64url import from_base64url
 
 if TYPE_CHECKING:
     from rucket.console.page import Page
@@ -38,7 +38,7 @@ async def require_token(page: Page, expected: str | None) -> None:
 def _unmask_token(text: str) -> bytes:
     """Reverses `Page.mask_token`."""
     try:
-        raw = base64.urlsafe_b64decode(text)
+        raw = from_base64url(text)
         half = len(raw) // 2
         return bytes(left ^ right for left, right in zip(raw[:half], raw[half:], strict=True))
     except ValueError:

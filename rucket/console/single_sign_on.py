@@ -8,7 +8,6 @@ Source: OpenID Connect Core 1.0, section 3.1, RFC 7636 (PKCE) and RFC 9207 (the 
 
 from __future__ import annotations
 
-import base64
 import hmac
 import logging
 import re
@@ -22,6 +21,7 @@ from rucket.console.api import ApiError
 from rucket.console.sections import PageRoute
 from rucket.console.session import LIFETIME_S_MAX
 from rucket.console.sign_in import return_url, sign_in_form, start_session
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.encoding.oauth import challenge_parameters
 from rucket.model.identifiers.session_names import session_name_of
@@ -125,7 +125,7 @@ async def _redeem(page: Page, client: SingleSignOn, attempt: _Attempt) -> str:
 def _checked_claims(id_token: str, client: SingleSignOn, attempt: _Attempt) -> _Claims:
     """Checks that a token was issued for this sign-in. The signature is not verified here."""
     try:
-        payload = base64.urlsafe_b64decode(id_token.split(".")[1] + "==")
+        payload = from_base64url(id_token.split(".")[1])
         claims = json_decoder(_Claims).decode(payload)
     except (IndexError, ValueError, msgspec.DecodeError) as error:
         raise IssuerError(f"the ID token is malformed: {error}") from error

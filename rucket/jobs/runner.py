@@ -84,7 +84,7 @@ class StepResult(NamedTuple):
     slack_s: float = 0.0
 
 
-type Step = "Callable[[], Awaitable[StepResult]]"
+type Step = Callable[[], Awaitable[StepResult]]
 
 
 def no_work(poll_s: float, due_s: float = math.inf) -> StepResult:

@@ -47,7 +47,10 @@ class _Issuer(StubHandler):
             self.respond_json(200, {"error": "invalid_grant"})
             return
         key = private_key(claims.pop("key", "first"))
-        self.respond_json(200, {"id_token": jwt.encode(claims, key, "ES256", {"kid": "first"})})
+        self.respond_json(
+            200,
+            {"id_token": jwt.encode(claims, jwt.Key.load(key, "ES256"), headers={"kid": "first"})},
+        )
 
 
 @pytest.fixture(scope="module")

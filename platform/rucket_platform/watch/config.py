@@ -1,15 +1,13 @@
 """The canary's configuration, which is also the format of the file for `--config`."""
 
-from typing import TYPE_CHECKING, Annotated, Self
+from typing import Annotated, Self
 from urllib.parse import urlsplit
 
 import msgspec
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
+from rucket_platform.clients.connection import AddressingStyle, Connection  # noqa: TC001
 from rucket_platform.errors import TargetError
-
-if TYPE_CHECKING:
-    from rucket_platform.clients.connection import AddressingStyle, Connection
 
 _Text = Annotated[str, msgspec.Meta(min_length=1)]
 

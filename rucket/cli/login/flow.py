@@ -6,7 +6,6 @@ Source: RFC 8628 (device authorization grant), RFC 6749, section 6 (refresh) and
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import secrets
@@ -20,6 +19,7 @@ from urllib.request import getproxies
 
 from rucket.cli.login.cache import TemporaryCredentials
 from rucket.config.tables.endpoints import read_secret_file
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.oauth import challenge_parameters, client_credentials
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.identifiers.session_names import session_name_of
@@ -225,7 +225,7 @@ def _printable(value: object) -> str:
 
 def _session_name(id_token: str) -> str:
     try:
-        claims = json.loads(base64.urlsafe_b64decode(id_token.split(".")[1] + "=="))
+        claims = json.loads(from_base64url(id_token.split(".")[1]))
     except IndexError, ValueError:
         claims = None  # The server explains what is wrong with the token.
     return session_name_of(claims if isinstance(claims, dict) else {})

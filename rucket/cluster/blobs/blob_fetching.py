@@ -47,7 +47,7 @@ _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 _DISK_ERRORS: Final = (DeviceError, StorageFullError)
 
-type _Chunks = "Generator[tuple[Sequence[Buffer], int]]"
+type _Chunks = Generator[tuple[Sequence[Buffer], int]]
 """The next chunk of each file, and the number of bytes that were fetched but not yet charged."""
 
 _logger = logging.getLogger(__name__)

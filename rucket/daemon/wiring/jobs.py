@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.recovery.old_state import OldStateGuard
     from rucket.store.blobs.evacuation.old_device_copy import OldDeviceCopy
 
-type NamedMonitor = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
+type NamedMonitor = tuple[str, Callable[[], Coroutine[None, None, None]]]
 
 _MS_PER_S = 1000
 _DAY_MS = 24 * 60 * 60 * 1000

@@ -51,7 +51,7 @@ def parse_version_id(text: str) -> VersionName:
     # Policies compare IDs as text, so the standard alphabet must not provide a second spelling.
     if len(text) == _LENGTH and "+" not in text and "/" not in text:
         try:
-            packed = base64.b64decode(text, altchars=b"-_", validate=True)
+            packed = base64.b64decode(text, altchars=b"-_", ignorechars=b"")
             return VersionName(_HLC.unpack_from(packed)[0], packed[_HLC.size :])
         except binascii.Error, ValueError, struct.error:
             pass

@@ -55,7 +55,7 @@ _THREAD_COUNT_MAX: Final = 4 * UPLOAD_COUNT_MAX
 
 QUEUED_CHUNKS_MAX: Final = 4
 
-type SendToOwner = "Callable[[Callable[[bool], None]], ReplicaUpload]"
+type SendToOwner = Callable[[Callable[[bool], None]], ReplicaUpload]
 """Starts a fragment's ordinary upload, which reports its result to the given callback."""
 
 _logger = logging.getLogger(__name__)

@@ -46,7 +46,7 @@ class EvaluationContext:
     trends: dict[str, deque[tuple[int, float]]] = field(default_factory=dict)
 
 
-type Finder = "Callable[[EvaluationContext], Iterable[Series]]"
+type Finder = Callable[[EvaluationContext], Iterable[Series]]
 """Returns the series for which a condition currently holds on this node."""
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.service.identity.user_administration import NewAccessKey
     from rucket.state.regions.entities import EntityKind
 
-type DeclaredLimits = "Mapping[EntityKind[Any], object]"
+type DeclaredLimits = Mapping[EntityKind[Any], object]
 """The values of some of the `LIMIT_KINDS`."""
 
 

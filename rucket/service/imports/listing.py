@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidArgument
 from rucket.model.identifiers.imported_ids import is_imported_from, modified_ms
@@ -49,7 +50,7 @@ async def stored_versions(
 
 def _parse_token(text: str) -> tuple[str, VersionName]:
     try:
-        return msgpack_decoder(tuple[str, VersionName]).decode(base64.urlsafe_b64decode(text))
+        return msgpack_decoder(tuple[str, VersionName]).decode(from_base64url(text))
     except (*UNDECODABLE, ValueError) as error:
         message = "The token is invalid. Use the value of `next` from the previous page."
         raise InvalidArgument(message, ArgumentName="after") from error

@@ -36,7 +36,7 @@ def read_token(token: str) -> str:
     """
     padded = token + "=" * (-len(token) % 4)
     try:
-        decoded = base64.b64decode(padded.encode("ascii"), altchars=b"-_", validate=True)
+        decoded = base64.b64decode(padded.encode("ascii"), altchars=b"-_", ignorechars=b"")
         payload = decoded[_HEADER_SIZE_BYTES:]
         after = payload.decode()
     except (UnicodeError, binascii.Error) as error:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidArgument
 from rucket.model.records import UNDECODABLE, Hlc, Record, VersionName
@@ -64,7 +65,7 @@ def parse_cursor(token: str) -> Cursor:
         InvalidArgument: The token is malformed.
     """
     try:
-        return msgpack_decoder(Cursor).decode(base64.urlsafe_b64decode(token + "=="))
+        return msgpack_decoder(Cursor).decode(from_base64url(token))
     except (ValueError, *UNDECODABLE) as error:
         raise InvalidArgument(
             "The token is invalid. Use the token from the previous response, or start again.",

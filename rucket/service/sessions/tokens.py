@@ -22,6 +22,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rucket.model.encoding.base64url import from_base64url
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import InvalidToken, PackedPolicyTooLarge
 from rucket.model.records import UNDECODABLE, Record
@@ -229,7 +230,7 @@ def _decode(token: str) -> bytes:
     if len(token) > TOKEN_LENGTH_MAX:
         raise InvalidToken
     try:
-        raw = base64.urlsafe_b64decode(token + "==")
+        raw = from_base64url(token)
     except ValueError as error:
         raise InvalidToken from error
     # The decoder ignores foreign characters and unused bits, so the spelling is compared too.

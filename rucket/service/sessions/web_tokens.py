@@ -115,10 +115,11 @@ class UnverifiedToken:
         """Returns whether `key` verifies the signature."""
         import jwt
 
-        if self.header.get("kid", key.key_id) != key.key_id:
+        algorithm = self.header["alg"]
+        if self.header.get("kid", key.key_id) != key.key_id or algorithm not in key.algorithms:
             return False
         try:
-            jwt.PyJWS().decode(self.text, key.key, list(key.algorithms))
+            jwt.PyJWS().decode(self.text, jwt.Key.load(key.key, algorithm))
         except jwt.PyJWTError:
             return False
         return True

@@ -22,7 +22,7 @@ LIMIT_MAX: Final = 1000
 
 _DEFAULT_LIMIT: Final = 100
 
-type Value = "str | bool | dict[str, Value] | list[Value] | tuple[tuple[str, str], ...]"
+type Value = str | bool | dict[str, Value] | list[Value] | tuple[tuple[str, str], ...]
 """A value to render as XML. A dict is rendered as named elements, a list as a sequence of members,
 and a tuple as a map.
 """

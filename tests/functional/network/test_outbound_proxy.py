@@ -34,7 +34,9 @@ def test_a_person_with_a_mapped_group_signs_in_behind_a_proxy(tmp_path):
             "outbound": {"proxy_url": proxy.url},
         }
         claims = {"iss": url, "aud": "rucket", "sub": "a", "exp": 2**32, "groups": ["Domain Users"]}
-        token = jwt.encode(claims, private_key("first"), "ES256", {"kid": "first"})
+        token = jwt.encode(
+            claims, jwt.Key.load(private_key("first"), "ES256"), headers={"kid": "first"}
+        )
         with RucketProcess(tmp_path / "server", config) as server:
             client_of(server, "iam").create_group(GroupName="staff")
             query = {"Action": "AssumeRoleWithWebIdentity", "WebIdentityToken": token}

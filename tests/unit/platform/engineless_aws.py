@@ -268,7 +268,10 @@ def main():
     warnings = []
     pulumi.log.warn = lambda message, *_: warnings.append(message)
     try:
-        pulumi.runtime.test(lambda: runpy.run_path(str(INFRA / "aws"), run_name="__main__"))()
+        # Pulumi would treat the returned globals as an input.
+        pulumi.runtime.test(
+            lambda: runpy.run_path(str(INFRA / "aws"), run_name="__main__") and None
+        )()
     except pulumi.RunError as refusal:
         error = str(refusal)
     recorded = {key: getattr(cloud, key) for key in ("given", "types", "outputs", "events")}

@@ -55,6 +55,9 @@ def _allow_slow_commits(monkeypatch):
     monkeypatch.setattr(catch_up, "COMMIT_S_MAX", 60.0)
 
 
+_ACTIONS = commands.DeleteObject, commands.AbortMultipartUpload
+
+
 class Observer(list):
     acted = list.append
     waiting_s = 0.0
@@ -148,9 +151,7 @@ async def two_regions(sites, versioning, **actions):
 
 def lifecycle(bucket, link=None, before_commit=None, observer=None):
     context = bucket.site.gateway
-    context = replace(
-        context, commits=Interrupted(context.commits, before_commit, commands.DeleteObject)
-    )
+    context = replace(context, commits=Interrupted(context.commits, before_commit, _ACTIONS))
     observer = Observer() if observer is None else observer
     return LifecyclePass(context, observer, 1, regions=[link] if link else [], region_tasks=link)
 
@@ -227,7 +228,7 @@ async def test_the_event_of_an_expiration_names_the_backdated_marker(sites):
     await home.put()
     await lifecycle(home, link).run()
 
-    command, hlc = home.site._log.effective[-1]
+    ((command, hlc),) = (each for each in home.site._log.effective if isinstance(each[0], _ACTIONS))
     marker = (await home.versions())[0]
     event = event_of(LogEntry(1, hlc, commands.encode_command(command)))
     assert marker.hlc < hlc

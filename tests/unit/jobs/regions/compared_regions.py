@@ -12,7 +12,9 @@ from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
 from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
+from rucket.model.messages.key_messages import KeyReply
 from rucket.model.messages.region_messages import (
+    Batch,
     RegionHandshake,
     decode_message,
     encode_message,
@@ -124,7 +126,10 @@ class Region:
         return decode_message(received, CompareReply)
 
     async def read_keys(self, request):
-        return read_histories(self.index, self.name, request)
+        if request.history_from is not None:
+            return read_histories(self.index, self.name, request)
+        # The reply covers no object, so the sender assumes that this region has them all.
+        return KeyReply((), Batch(self.name, (), ()), 0, "")
 
     def handshake(self, _name):
         now_ms, version = self._deployment.clock.now_ms, cluster_version(self.index)

@@ -220,7 +220,9 @@ class Store:
 
     def id_token(self, key: str = "first", kid: str = "", **claims: Any) -> str:
         payload, headers = json.dumps(self.claims(**claims)).encode(), {"kid": kid or key}
-        return jwt.PyJWS().encode(payload, private_key(key), algorithm_of(key), headers)
+        return jwt.PyJWS().encode(
+            payload, jwt.Key.load(private_key(key), algorithm_of(key)), headers=headers
+        )
 
     def exchange(self, token: str, **parameters: object) -> str:
         action = "AssumeRoleWithWebIdentity"

@@ -12,6 +12,7 @@ NOT_OFFERED = frozenset(
     SelectObjectContent UpdateBucketMetadataAnnotationTableConfiguration
     UpdateBucketMetadataInventoryTableConfiguration UpdateBucketMetadataJournalTableConfiguration
     UpdateObjectEncryption WriteGetObjectResponse
+    GetBucketDefaultStorageClass GetPart PutBucketDefaultStorageClass
     """.split()
 )
 NEVER_CONFIGURED = {

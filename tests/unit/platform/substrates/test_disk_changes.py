@@ -66,8 +66,6 @@ def test_a_backlog_that_writes_keep_above_zero_is_judged_by_the_blobs(
     assert cluster.events[-2:] == ["safe-to-destroy eu-2: True", "safe-to-destroy eu-3: True"]
 
 
-
-
 @pytest.mark.parametrize("deletes_data", [False, True])
 def test_old_disks_are_erased_after_the_backfill_and_only_with_data_delete(
     tmp_path: Path, *, deletes_data: bool

@@ -64,8 +64,6 @@ def test_a_node_that_is_down_does_not_block_what_the_check_allows(tmp_path: Path
     assert cluster.events == ["ok-to-stop eu-1: True", "stop"]
 
 
-
-
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_region_that_can_never_spare_a_node_restarts_anyway(tmp_path: Path, size: int) -> None:
     cluster = ScriptedCluster(tmp_path, size=size)

@@ -508,7 +508,7 @@ async def test_the_upgrade_indexes_existing_users(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(user_conversion, "USERS_PER_BATCH", 2)
-    site = await sites.add(version=4)
+    site = await sites.add(version=3)
     iam = Iam(site.gateway)
     root = find_requester(site.gateway, ROOT.name)
     for name in "abcde":

@@ -88,8 +88,8 @@ async def test_a_request_must_pass_every_policy_while_a_change_waits(sites):
     eu, us, link = await pair(sites)
     await eu.configure(POLICY, public("a", "b", "d"))
     await deliver_all(eu, us)
-    await eu.put("backlog")
     for prefixes, allowed in [("bcd", "bd"), ("abc", "b")]:
+        await eu.put("backlog")
         await eu.configure(POLICY, public(*prefixes))
         await link.run_lane()
         assert "".join(filter(us.allows, "abcd")) == allowed

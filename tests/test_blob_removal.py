@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _ROOT = Path(__file__).parents[1]
-_REMOVAL = "removal.py"
+_REMOVAL = "blob_deletion.py"
 
 _BLOB_METHODS = frozenset(
     {
@@ -106,7 +106,7 @@ _WITHOUT_BLOB_FILES = (
     "store/blobs/devices/device_flags.py",
     "store/blobs/devices/device_preparation.py",
     "store/checkpoints/",
-    "store/history/",
+    "store/time_series/",
     "store/index/",
     "store/watermark_files.py",
     "store/log_cursors.py",

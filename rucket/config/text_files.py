@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 import tomllib
 import unicodedata
+from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import ConfigurationError
@@ -23,6 +25,8 @@ _ERROR_LINE: Final = re.compile(r"\(at line (\d+), ")
 # Characters that word processors and web pages substitute for quotes, spaces and hyphens.
 _TYPOGRAPHIC_CHARACTER: Final = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
+_CHUNK_SIZE = 64 * 1024
+
 
 def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     """Reads a text file and converts its line endings to Unix style.
@@ -32,7 +36,9 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     """
     try:
         with path.open(encoding="utf-8-sig", errors="surrogateescape") as file:
-            text = file.read(size_bytes_max + 1)
+            # A single read would allocate the whole limit.
+            chunks = iter(partial(file.read, _CHUNK_SIZE), "")
+            text = "".join(islice(chunks, size_bytes_max // _CHUNK_SIZE + 1))
     except OSError as error:
         raise ConfigurationError(f"{path} can't be read: {error.strerror}") from error
     if len(text) > size_bytes_max:

@@ -221,7 +221,7 @@ def _standalone(region):
 
 async def _finish_backfill(region):
     await _restore_from(b"us")(region)
-    await restored_region.record_backfill(region.context, "eu", 7)
+    await restored_region.record_backfill(region.context, "eu")
 
 
 async def _save_lifecycle(region):

@@ -508,13 +508,15 @@ async def test_the_upgrade_indexes_existing_users(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(user_conversion, "USERS_PER_BATCH", 2)
-    site = await sites.add(version=3)
+    site = await sites.add(version=4)
     iam = Iam(site.gateway)
-    root = find_requester(site.gateway, ROOT.name)
+    root = find_requester(site.gateway, ALICE.name)
     for name in "abcde":
         full_name = qualified_user_name(root.account_id, name)
         details = IamUser(root.canonical_id, name, managed_policies=(S3_FULL,))
-        await site.commit(PutUser, User(full_name, f"AIDA{name.upper()}", name, iam=details))
+        await site.commit(
+            PutUser, User(full_name, f"AIDA{name.upper()}", name, iam=details), must_be_new=True
+        )
     assert site.index.scan(Table.IAM_LINKS, b"", None, 1) == []
 
     await site.finish_upgrade()

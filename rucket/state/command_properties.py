@@ -77,7 +77,7 @@ _ROWS: Final[dict[type[Record], tuple[FullDisk, bool, bool, bool, bool, bool, bo
     c.PutAccessKey:            (_REFUSE,  True,   False,  False,  False,  True,   False),
     c.DeleteAccessKey:         (_ACCEPT,  True,   False,  False,  False,  True,   False),
     c.PutEntities:             (_INSPECT, True,   False,  False,  False,  True,   False),
-    c.ConvertUsers:            (_REFUSE,  False,  False,  False,  False,  True,   False),
+    c.ConvertUsers:            (_ACCEPT,  False,  False,  False,  False,  True,   False),
     c.BindGrants:              (_ACCEPT,  True,   False,  False,  False,  False,  False),
     # Regions and restores. Refusing a merged grant would delay the revocations that follow it.
     c.MergeVersion:            (_INSPECT, True,   True,   True,   False,  False,  False),

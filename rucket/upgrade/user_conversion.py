@@ -32,15 +32,18 @@ async def finish_user_conversion(
     is_leader: Callable[[], bool],
 ) -> None:
     """Commits conversion batches while this node is the leader, until all users are converted."""
+    has_warned = False
     while not index.read(is_upgraded):
         if index.read(has_users_to_convert) and is_leader():
             try:
                 await store.commit(ConvertUsers(random.token_bytes(ID_SIZE_BYTES)))
                 continue
             except OperatingError as error:
-                _logger.debug(
-                    "Users cannot be converted to the new format at the moment. The conversion "
-                    "will be retried: %s",
-                    error,
-                )
+                if not has_warned:
+                    _logger.warning(
+                        "Requests must wait, because users cannot be converted to the new format. "
+                        "The conversion will be retried: %s",
+                        error,
+                    )
+                has_warned = True
         await tasks.sleep(POLL_INTERVAL_S)

@@ -170,7 +170,10 @@ def _check_backup(mode, release, directory, stack):
             override = ("geo", "serve", "--yes", "-c", str(first.config_path))
             wait_until(lambda: run_rucket(*override).returncode == 0, first.log_tail)
         first.wait_ready(_WAIT_S)
-    _check(first, manifest, manifest["backed up"])
+    expected = manifest["backed up"]
+    if mode != "server":  # The backup of a cluster omits unfinished uploads.
+        expected = {name: value for name, value in expected.items() if ": upload of " not in name}
+    _check(first, manifest, expected)
 
 
 @pytest.mark.slow

@@ -191,14 +191,14 @@ _SUBRESOURCES = {
         lifecycle list-type location logging metadataAnnotationTable metadataConfiguration
         metadataInventoryTable metadataJournalTable metadataTable metrics notification object-lock
         ownershipControls policy policyStatus publicAccessBlock replication requestPayment session
-        tagging uploads versioning versions website notification-targets default-storage-class
+        tagging uploads versioning versions website notification-targets
         """
     )
     | {name: name for _, name in BUCKET_EXTENSIONS},
     Level.OBJECT: _words(
         """
         acl annotation append attributes encryption legal-hold renameObject restore retention
-        select tagging torrent uploadId uploads lambdaArn part
+        select tagging torrent uploadId uploads lambdaArn
         """
     )
     | {"annotationName": "annotation", "select-type": "select"}

@@ -92,17 +92,17 @@ class _Forwarded:
 class _GatewayLink(Way):
     """The calls that only gateways make to another region."""
 
-    async def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
-        body = await self._post("/writes", encode_message(write))
-        return None if body is None else decode_message(body, WriteDecision)
+    async def commit_write(self, write: ConditionalWrite) -> WriteDecision:
+        body = await self._send_request("POST", "/writes", encode_message(write))
+        return decode_message(body, WriteDecision)
 
-    async def erase_conflicts(self, request: ErasureRequest) -> ErasureReply | None:
-        body = await self._post("/conflicts", encode_message(request))
-        return None if body is None else decode_message(body, ErasureReply)
+    async def erase_conflicts(self, request: ErasureRequest) -> ErasureReply:
+        body = await self._send_request("POST", "/conflicts", encode_message(request))
+        return decode_message(body, ErasureReply)
 
-    async def read_backlog(self) -> BacklogReport | None:
-        body = await self._post("/backlog", encode_message(BacklogQuery()))
-        return None if body is None else decode_message(body, BacklogReport)
+    async def read_backlog(self) -> BacklogReport:
+        body = await self._send_request("POST", "/backlog", encode_message(BacklogQuery()))
+        return decode_message(body, BacklogReport)
 
     def open_stream(self, request: ForwardedRequest) -> _Forwarded:
         async def send(body: bytes) -> HttpResponse:

@@ -92,3 +92,7 @@ def test_a_full_disk_accepts_merged_attributes_and_markers_but_no_merged_version
     assert not consumes_space(changed(merge, metadata=version, content=Content()))
     assert consumes_space(changed(merge, metadata=version, content=Content(inline=b"")))
     assert not consumes_space(changed(merge, metadata=marker, content=Content()))
+
+
+def test_a_full_disk_does_not_stop_the_upgrade_that_all_requests_wait_for():
+    assert not consumes_space(commands.ConvertUsers(bytes(16)))

@@ -19,7 +19,7 @@ from tests.simulation.tiers import slow_except
 FOUND_SOON = {
     "one log sync in ten does nothing": 26,
     "what was answered is forgotten": 6,
-    "the position is noted before the sink has taken the events": 9,
+    "the position is noted before the sink has taken the events": 57,
     "events are told of what a power cut takes back": 11,
 }
 """A seed that finds a planted bug which most don't. It is tried first; the others count as well."""

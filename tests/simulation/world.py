@@ -620,7 +620,7 @@ class World:
         """Adds the details that notifications and the audit log need to each command."""
         config, index = self.config, self.machine.index_file.open(process)
         if config.notifications.targets:
-            commits = AttributedCommits(commits, index)
+            commits = AttributedCommits(commits)
         if config.audit.sink_names:
             commits = AuditedCommits(commits, index, config.audit.sink_names)
         return commits

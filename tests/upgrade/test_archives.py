@@ -113,6 +113,9 @@ def test_the_unsent_changes_of_two_regions_arrive(mode, release, tmp_path, stack
     servers, manifest = _unpack(mode, release, tmp_path, stack)
     # The other region must not be able to supply what this region has lost.
     for server, expected in zip(servers, manifest["alone"], strict=True):
+        if release == "363736f":  # That release listed its own region, not the bucket's home.
+            for bucket in expected["carol's buckets"]["Buckets"]:
+                del bucket["BucketRegion"]
         start_together([server], stack, _WAIT_S)
         _check(server, manifest, expected)
         server.kill()

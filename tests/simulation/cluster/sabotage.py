@@ -285,7 +285,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         [
             (SlotDisks, "writable", lambda *_: iter([0])),
             (SlotDisks, "is_free", lambda *_: True),
-            (SlotDisks, "claim", lambda *_: True),
+            (SlotDisks, "reserve", lambda *_: True),
         ],
     ),
     "reads skip the read barrier": PlantedBug(

@@ -12,7 +12,9 @@ from rucket.model.messages.region_messages import FORWARDED_HEADER
 from rucket.observe.metrics.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser
+from rucket.service.geo.requests.coordination import RegionCoordinator, coordinator_of
 from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
 from tests.simulation.configuration import merged
@@ -66,10 +68,19 @@ def serve_both(gateway: ServiceContext, observer: RequestObserver) -> Applicatio
     """Answers clients and other regions."""
     s3 = make_app(gateway, observer)
     regions = RegionsApp(gateway, s3)
+    # The jobs of other regions read keys even from a gateway that coordinates no requests.
+    settings = gateway.settings
+    outgoing = OutgoingChanges(
+        settings.region, gateway.index, gateway.blobs, gateway.encryption, settings.sealing_key
+    )
+    coordinator = coordinator_of(gateway) or RegionCoordinator(gateway, outgoing, ())
+    keys = RegionsApp(replace(gateway, commits=coordinator), s3)
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         is_forwarded = FORWARDED_HEADER.encode() in dict(scope["headers"])
         app = regions if is_forwarded or scope["raw_path"].startswith(b"/regions") else s3
+        if not is_forwarded and app is regions and scope["raw_path"].endswith(b"/keys"):
+            app = keys
         await app({**scope, IS_OVER_CONNECTION_LIMIT: False}, receive, send)
 
     return serve

@@ -10,10 +10,12 @@ from rucket.jobs.regions import expiry
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
 from rucket.model.messages.region_messages import BatchResponse, Result
+from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison import notes as comparison_notes
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.watermarks import replicated_from_region
-from rucket.service.identity import user_administration
+from rucket.service.identity import iam, user_administration
+from rucket.state.commands import PutUser
 from rucket.state.rules import user_commands, version_merging
 from rucket.state.versions import null_versions
 from rucket.wire.internode import region_server
@@ -84,9 +86,15 @@ def _early_purges() -> Iterator[None]:
 @contextmanager
 def _whole_users() -> Iterator[None]:
     """Stores and merges users by the rules of cluster version 3: the last whole record wins."""
+
+    async def commit_whole_user(context: Any, _before: Any, after: Any, *_: Any) -> bool:
+        committed(await context.commits.commit(PutUser(new_commit_id(context), after)))
+        return True
+
     with ExitStack() as stack:
-        for module in (user_administration, user_commands):
-            stack.enter_context(replaced(module, "supports_entities", lambda _: False))
+        stack.enter_context(replaced(user_commands, "supports_entities", lambda _: False))
+        for module in (iam, user_administration):
+            stack.enter_context(replaced(module, "commit_user_change", commit_whole_user))
         yield
 
 

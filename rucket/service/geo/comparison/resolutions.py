@@ -17,7 +17,6 @@ from rucket.state.versions.lock_history import with_terms
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.version_removal import (
     Request,
-    checks_removals,
     lifted_locks,
     lock_refusal,
 )
@@ -85,8 +84,7 @@ async def delete_version(context: ServiceContext, gap: Gap, sent: SentVersion) -
     tombstone = Tombstone(
         metadata.hlc, metadata.home_region, version_vector_of(metadata), owner_id=bucket.owner_id
     )
-    if context.index.read(checks_removals):
-        tombstone = with_terms(tombstone, lifted_locks(metadata, request), request.now_ms)
+    tombstone = with_terms(tombstone, lifted_locks(metadata, request), request.now_ms)
     command = MergeRemoval(
         new_commit_id(context),
         bucket.bucket_id,

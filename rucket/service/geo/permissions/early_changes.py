@@ -31,7 +31,7 @@ from rucket.policy.access_control_list import (
 from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.permissions.ended_acls import with_acl_of
 from rucket.service.geo.permissions.grant_order import record_progress
-from rucket.state.buckets.incarnations import incarnations_before_deletion, tracks_incarnations
+from rucket.state.buckets.incarnations import incarnations_before_deletion
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.regions.causality import change_timestamps
@@ -96,11 +96,8 @@ def _mergeable_part(snapshot: Snapshot, state: BucketState) -> BucketState | Non
             documents.pop(name, None)
             if setting.value is not None:
                 documents[name] = LAST_ACCESS_SETTING.codec.decode(setting.value)
-    if tracks_incarnations(snapshot):
-        incarnations = incarnations_before_deletion(local, state)
-        local = msgspec.structs.replace(local, incarnations=incarnations)
-    elif changed == local.changed:
-        return None
+    incarnations = incarnations_before_deletion(local, state)
+    local = msgspec.structs.replace(local, incarnations=incarnations)
     bucket = msgspec.structs.replace(bucket, configurations=documents)
     return msgspec.structs.replace(local, bucket=bucket, changed=changed)
 

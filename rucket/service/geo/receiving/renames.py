@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.messages.region_messages import SentVersion
-from rucket.state.buckets.incarnations import id_of, live_incarnations, tracks_incarnations
+from rucket.state.buckets.incarnations import id_of, live_incarnations
 from rucket.state.changes import VersionChange
 from rucket.state.commands import MergeVersion
 from rucket.state.regions.causality import had_seen
@@ -112,7 +112,7 @@ def find_local_rename(snapshot: Snapshot, batch: Batch, sent: SentVersion) -> Lo
 def _needs_other_incarnation(snapshot: Snapshot, state: BucketState) -> bool:
     """Returns whether a version could come under the rules of another bucket with that name."""
     local = bucket_state(snapshot, state.name)
-    if local is None or not tracks_incarnations(snapshot):
+    if local is None:
         return False
     return not {*map(id_of, live_incarnations(state))} <= {*map(id_of, live_incarnations(local))}
 

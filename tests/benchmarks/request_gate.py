@@ -39,9 +39,12 @@ RECORDED = {
 _ROUND_COUNT_MAX = 3
 _ROOT = Path(__file__).parents[2]
 _MEASURE = """
-import asyncio, contextlib, io, json, re, tempfile
+import asyncio, contextlib, io, json, os, re, tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+if not hasattr(os, "RWF_NOWAIT"):  # The baselines need it, and all trees must take the same path.
+    os.RWF_NOWAIT, preadv = 8, os.preadv
+    os.preadv = lambda descriptor, buffers, offset, _flags=0: preadv(descriptor, buffers, offset)
 from tests.benchmarks.request_path import cases, measure
 SCALE = 0.25
 profiles = io.StringIO()

@@ -605,7 +605,7 @@ class World:
         commits.start()
         return GatewayContext(
             index=CachingIndexReader(self.machine.index_file.open(process), self._row_stamps),
-            commits=self._recording(commits, process),
+            commits=self._recording(commits),
             blobs=self._blobs(process, random, devices or self._devices(process)),
             tasks=tasks,
             clock=self.machine.clock,
@@ -616,13 +616,13 @@ class World:
             open_log=partial(LogTail, self._disk(process), LOG_DIRECTORY),
         )
 
-    def _recording(self, commits: Commits, process: Process) -> Commits:
+    def _recording(self, commits: Commits) -> Commits:
         """Adds the details that notifications and the audit log need to each command."""
-        config, index = self.config, self.machine.index_file.open(process)
+        config = self.config
         if config.notifications.targets:
             commits = AttributedCommits(commits)
         if config.audit.sink_names:
-            commits = AuditedCommits(commits, index, config.audit.sink_names)
+            commits = AuditedCommits(commits, config.audit.sink_names)
         return commits
 
     def _encryption(self) -> ObjectEncryption:

@@ -85,6 +85,9 @@ def is_ready(url: str) -> bool:
     try:
         with _opener().open(url, timeout=HEALTH_TIMEOUT_S):
             return True
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
     except OSError, ValueError:
         return False
 

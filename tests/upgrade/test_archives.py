@@ -113,7 +113,7 @@ def test_the_unsent_changes_of_two_regions_arrive(mode, release, tmp_path, stack
     servers, manifest = _unpack(mode, release, tmp_path, stack)
     # The other region must not be able to supply what this region has lost.
     for server, expected in zip(servers, manifest["alone"], strict=True):
-        if release == "363736f":  # That release listed its own region, not the bucket's home.
+        if not is_since(release, "b32f4d4"):  # It listed its own region, not the bucket's home.
             for bucket in expected["carol's buckets"]["Buckets"]:
                 del bucket["BucketRegion"]
         start_together([server], stack, _WAIT_S)
@@ -176,6 +176,10 @@ def _check_backup(mode, release, directory, stack):
     expected = manifest["backed up"]
     if mode != "server":  # The backup of a cluster omits unfinished uploads.
         expected = {name: value for name, value in expected.items() if ": upload of " not in name}
+    if was_region:  # The restored server has no other region to replicate to.
+        for value in expected.values():
+            if isinstance(value, dict):
+                value.pop("ReplicationStatus", None)
     _check(first, manifest, expected)
 
 

@@ -191,9 +191,10 @@ def _check_backup(mode, release, directory, stack):
         ("server", "6bf55c4", 1),
         ("server", "503679c", 1),
         ("server", "8492525", 1),
-        ("cluster", "503679c", 1),
-        ("machine", "3a9c29a", 1),
-        ("database", "1e9dd9d", 1),
+        # Several nodes take hundreds of steps, and their order differs in each run.
+        ("cluster", "503679c", 11),
+        ("machine", "3a9c29a", 11),
+        ("database", "1e9dd9d", 11),
     ],
 )
 def test_an_upgrade_that_is_killed_at_any_step_continues(mode, release, stride, tmp_path):

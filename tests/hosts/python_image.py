@@ -36,7 +36,7 @@ def save_python(archive: Path, settings: Mapping[str, object] | None = None) -> 
 
 def write_python_layer(layer: Path, programs: Sequence[Path] = ()) -> None:
     """Write this Python to `layer`, with further `programs`."""
-    write_layer(layer, [PYTHON, *programs], Path(sysconfig.get_path("stdlib")))
+    write_layer(layer, [PYTHON, *programs], Path(sysconfig.get_path("stdlib")).resolve())
     with tarfile.open(layer, "a") as file:
         file.addfile(_link("usr/bin/python3", str(PYTHON)))
 

@@ -80,8 +80,8 @@ def test_its_bytecode_is_used(rucket: RucketContainer) -> None:
     """Modules come compiled, dependencies too: a read-only image couldn't keep what it compiles."""
     program = (
         "import rucket.daemon.server, pydantic, sys; "
-        "print([m.__cached__ for m in (rucket.daemon.server, pydantic) "
-        "if not __import__('os').path.exists(m.__cached__)])"
+        "print([m.__spec__.cached for m in (rucket.daemon.server, pydantic) "
+        "if not __import__('os').path.exists(m.__spec__.cached)])"
     )
 
     assert _output(rucket, "python3", "-c", program).strip() == "[]"

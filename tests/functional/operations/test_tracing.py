@@ -85,9 +85,10 @@ def test_a_request_continues_the_trace_of_its_client(
     assert request.attributes["aws.s3.bucket"] == "photos"
     assert request.attributes["http.response.status_code"] == 200
     assert request.attributes["http.request.body.size"] >= 20_000
-    [commit] = _below(spans, request)
-    assert (commit.name, commit.kind) == ("commit", _CLIENT)
-    assert commit.duration_s <= request.duration_s
+    # The commit is repeated if the declarations of the new server overtake it.
+    commits = _below(spans, request)
+    assert {(each.name, each.kind) for each in commits} == {("commit", _CLIENT)}
+    assert sum(each.duration_s for each in commits) <= request.duration_s
     assert "private-name" not in str(collector.spans)
     assert {span.trace_id for span in collector.spans} == {trace_id}
     assert collector.headers[0]["x-token"] == "s3cret"

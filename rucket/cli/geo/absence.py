@@ -32,6 +32,9 @@ def away(
     cancels: Annotated[
         bool, typer.Option("--cancel", help="End the declaration. Moved homes stay here.")
     ] = False,
+    is_forced: Annotated[
+        bool, typer.Option("--force", help="Declare REGION away even if it still responds.")
+    ] = False,
     is_confirmed: ConfirmedOption = False,
     common: CommonOptions,
 ) -> None:
@@ -45,6 +48,7 @@ def away(
         raise typer.BadParameter("--cancel cannot be combined with --move-homes")
     client, is_planned = common.connect(), not (is_confirmed or cancels)
     body = {"region": region, "away": not cancels, "dry_run": is_planned}
+    body |= {"force": True} if is_forced else {}
     view, moved_count = client.request("POST", "away", body=body, prefix=PREFIX), 0
     if moves_homes and is_confirmed:
         view, moved_count = _move_homes(client, view)

@@ -36,11 +36,16 @@ HOMES_LISTED_MAX: Final = 1000
 
 
 class AbsenceChange(msgspec.Struct, forbid_unknown_fields=True):
-    """Declares a region away, or cancels that declaration if `away` is false."""
+    """Declares a region away, or cancels that declaration if `away` is false.
+
+    Attributes:
+        force: Whether to declare the region away even if it still responds.
+    """
 
     region: str
     away: bool = True
     dry_run: bool = False
+    force: bool = False
 
 
 class AbsenceView(msgspec.Struct):
@@ -83,7 +88,7 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
         await end_inherited_absence(context, change.region)
     since_ms = context.index.read(lambda snapshot: AWAY.read(snapshot, stream))
     if change.away and since_ms is None:
-        await _check_absence(context, peers[change.region])
+        await _check_absence(context, peers[change.region], is_forced=change.force)
         if not change.dry_run:
             since_ms = context.clock.wall_ms()
             await store_notes(
@@ -101,13 +106,15 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
     return view
 
 
-async def _check_absence(context: ServiceContext, peer: Peer) -> None:
+async def _check_absence(context: ServiceContext, peer: Peer, *, is_forced: bool) -> None:
     if current_closure(context) is not None:
         raise InvalidRequest(
             f"Region {context.settings.region} is catching up, so it may have lifecycle rules that "
             f"were removed long ago. Bring region {peer.name} back. If that region is lost, check "
             "the rules, run `rucket geo serve --yes`, and repeat this command."
         )
+    if is_forced:
+        return
     try:
         await peer.ask(peer.region.send_changes, Batch(context.settings.region, (), (BARRIER,)))
     except OperatingError:

@@ -243,6 +243,7 @@ def test_a_quota_is_not_rounded_and_only_administrators_change_it(
     [
         ("quota", {"size": "1"}, {"objects": "5"}),
         ("regions", {"consistency": "Local"}, {"reads": "Any"}),
+        ("regions", {"conditional_writes": "PerRegion"}, {"reads": "Any"}),
     ],
 )
 def test_an_outdated_form_does_not_undo_a_change_to_another_field(

@@ -257,6 +257,10 @@ class Bucket(Section):
     reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
     """Which region serves reads. Requires `replicate`. If you remove this field, the value becomes
     `Nearest`."""
+    conditional_writes: Literal["Home", "PerRegion"] | None = None
+    """Which region decides conditional writes. With `PerRegion`, each region can have its own
+    winner, which breaks locks. Requires `replicate`. If you remove this field, the value becomes
+    `Home`."""
     replication: Document | None = None
     """The `ReplicationConfiguration` document of the S3 API. A destination is a versioned bucket
     that this region declares, or a bucket on a server in `settings.replication.targets`. `Role` is

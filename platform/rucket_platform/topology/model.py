@@ -52,7 +52,12 @@ BUCKET_SETTINGS = (
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 
-PLACEMENT_FIELDS = {"home": "home_region", "consistency": "consistency", "reads": "reads"}
+PLACEMENT_FIELDS = {
+    "home": "home_region",
+    "consistency": "consistency",
+    "reads": "reads",
+    "conditional_writes": "conditional_writes",
+}
 """A bucket's multi-region settings, with their names in the admin API."""
 
 ROUTING_SETTINGS = (*PLACEMENT_FIELDS, "replication", "logging")

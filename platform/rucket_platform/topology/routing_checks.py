@@ -31,7 +31,8 @@ def check_routing(topology: Topology, region: Region, path: str) -> None:
 
 def _check_placement(topology: Topology, bucket: Bucket, path: str) -> None:
     for key, value in bucket.routing.items():
-        if not topology.replicate and (key in ("home", "reads") or value == "Global"):
+        needs_regions = key in ("home", "reads", "conditional_writes") or value == "Global"
+        if needs_regions and not topology.replicate:
             raise TopologyError(
                 f"{path}.{key}",
                 f"`{key}: {value}` requires `replicate: true`, because independent regions do "

@@ -292,15 +292,28 @@ def bucket(
             help="Read routing policy, which determines the region that serves each read.",
         ),
     ] = None,
+    conditional_writes: Annotated[
+        str | None,
+        typer.Option(
+            metavar="Home|PerRegion",
+            help="The region that decides conditional writes. With PerRegion, they work without "
+            "the home region, but each region can have its own winner, which breaks locks.",
+        ),
+    ] = None,
     *,
     common: CommonOptions,
 ) -> None:
-    """Show or change a bucket's home region, consistency level and read routing.
+    """Show or change a bucket's home region, consistency level and request routing.
 
     With `--consistency Global`, the command fails unless every region has confirmed the change.
     """
     client = common.connect()
-    change = without_none(home_region=home, consistency=consistency, reads=reads)
+    change = without_none(
+        home_region=home,
+        consistency=consistency,
+        reads=reads,
+        conditional_writes=conditional_writes,
+    )
     if change:
         response = client.request("PUT", "buckets", name, body=change, prefix=PREFIX)
     else:
@@ -308,8 +321,8 @@ def bucket(
     if common.output is Format.JSON:
         print_json(response)
     else:
-        names = ("bucket", "home region", "consistency", "reads")
-        print_fields({name: response[name.replace(" ", "_")] for name in names})
+        names = ("bucket", "home region", "consistency", "reads", "conditional writes")
+        print_fields({name: response.get(name.replace(" ", "_"), "-") for name in names})
     if unaware := response.get("unaware_regions"):
         typer.echo(
             f"the change is stored, but these regions may still follow the old settings: "

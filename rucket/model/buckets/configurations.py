@@ -389,11 +389,14 @@ class BucketPlacement(Configuration, frozen=True):
         reads: with ``Nearest``, the region that receives a request serves it. If that region lacks
             the object, ``LocalFirst`` forwards to the home region and ``Any`` forwards to any
             region that has it. With ``HomeRegion``, the home region serves all reads.
+        conditional_writes: with ``Home``, the home region decides all conditional writes. With
+            ``PerRegion``, each region decides alone, so each region can have its own winner.
     """
 
     home_region: str = ""
     consistency: Literal["Local", "Regional", "Global"] = "Regional"
     reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] = "Nearest"
+    conditional_writes: Literal["Home", "PerRegion"] = "Home"
 
 
 def encode_configuration(configuration: Configuration) -> bytes:

@@ -36,6 +36,7 @@ _APPLIED_HOME = "applied_home"
 ROUTING_DEFAULTS: Mapping[str, Any] = {
     "consistency": "Regional",
     "reads": "Nearest",
+    "conditional_writes": "Home",
     "replication": {},
     "logging": {},
 }

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from rucket.console.page import Page
 
-_FIELDS: Final = ("home_region", "consistency", "reads")
+_FIELDS: Final = ("home_region", "consistency", "reads", "conditional_writes")
 
 
 def _path(page: Page) -> str:
@@ -24,14 +24,14 @@ def _settings_text(placement: dict[str, Any]) -> str:
 
 
 async def show_regions(page: Page) -> Response:
-    """Shows the bucket's home region and its consistency and read settings."""
+    """Shows the bucket's multi-region settings."""
     placement = await page.api.admin("GET", _path(page))
     revision = revision_of(_settings_text(placement))
     return render_setting(page, "regions", "regions", placement=placement, revision=revision)
 
 
 async def save_regions(page: Page) -> Response:
-    """Saves the bucket's home region and its consistency and read settings."""
+    """Saves the bucket's multi-region settings."""
     form = await page.form()
     stored = await page.api.admin("GET", _path(page))
     require_revision(_settings_text(stored), form.get("revision", ""))

@@ -8,11 +8,13 @@ import msgspec
 
 from rucket.model.buckets.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
+from rucket.model.feature_versions import HOME_DECISIONS_VERSION
 from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.peers import Peer, reach_quorum
+from rucket.service.node_versions import require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 
 
@@ -24,6 +26,7 @@ class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
     home_region: str | None = None
     consistency: Literal["Local", "Regional", "Global"] | None = None
     reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
+    conditional_writes: Literal["Home", "PerRegion"] | None = None
 
 
 class PlacementView(msgspec.Struct, frozen=True):
@@ -38,11 +41,12 @@ class PlacementView(msgspec.Struct, frozen=True):
     home_region: str
     consistency: str
     reads: str
+    conditional_writes: str
     unaware_regions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 def view_placement(context: ServiceContext, name: str) -> PlacementView:
-    """Returns a bucket's home region, consistency and read policy.
+    """Returns a bucket's multi-region settings.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
@@ -50,7 +54,9 @@ def view_placement(context: ServiceContext, name: str) -> PlacementView:
     bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
     placement = placement_of(bucket)
     home = home_of(context.settings, bucket)
-    return PlacementView(name, home, placement.consistency, placement.reads)
+    return PlacementView(
+        name, home, placement.consistency, placement.reads, placement.conditional_writes
+    )
 
 
 async def set_bucket_placement(
@@ -61,12 +67,15 @@ async def set_bucket_placement(
     Raises:
         NoSuchBucket: The bucket does not exist.
         InvalidArgument: The home region is unknown.
+        InvalidRequest: The change needs an upgrade that has not been finalized.
     """
     regions = context.settings.region, *context.settings.other_regions
     if change.home_region is not None and change.home_region not in regions:
         raise InvalidArgument(
             f"The home region is unknown. home_region must be one of {', '.join(regions)}."
         )
+    if change.conditional_writes == "PerRegion":
+        context.index.read(lambda snapshot: require_version(snapshot, HOME_DECISIONS_VERSION))
     bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
     updates = {
         field: value

@@ -37,6 +37,7 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
     CONFIRMED,
+    FAILING_SINCE,
     MISSED_ACLS,
     OUTDATED,
     SUPERSEDED,
@@ -305,6 +306,7 @@ KINDS_OF_NOTES = (
         lambda r: OUTDATED.read(r.index, "geo/eu"),
     ),
     _plain_kind(CONFIRMED, HLC, "geo/eu"),
+    _plain_kind(FAILING_SINCE, HLC >> 16, "geo/eu"),
     _plain_kind(SUPERSEDED, {"bucket": (HLC, HLC + 1)}, "geo/eu"),
     _plain_kind(MISSED_ACLS, HLC, "geo/eu"),
     Kind("heard/eu", "highest", _move_back, lambda r: highest_received_hlc(r.index, "eu")),

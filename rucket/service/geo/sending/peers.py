@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -46,6 +47,8 @@ class Peer:
         decisions: Runs conditional writes that the other region commits.
         requests: Runs forwarded client requests.
         is_unresponsive: Whether `ask` has timed out, and the region has not responded since.
+        responded_s, failures_s: The time of the last success, and of the first and last failure
+            since then (`rucket.service.geo.sending.confirmation`).
     """
 
     def __init__(
@@ -62,6 +65,8 @@ class Peer:
         self.decisions = decisions
         self.requests = requests
         self.is_unresponsive = False
+        self.responded_s = -math.inf
+        self.failures_s: tuple[float, float] | None = None
         self._pending_count = 0
         self._questions = CallQueue(region.name, questions or messages)
         self._data_calls: list[Task[None]] = []

@@ -1,8 +1,8 @@
 """Decides which other regions a client request waits for.
 
 A peer is *reachable* if it responds within `RESPONSE_TIMEOUT_S`, and is neither paused nor known to
-be unresponsive. The guarantees between regions cover the reachable peers. A request never fails
-because a peer is unreachable, so a region that is cut off keeps working.
+be unresponsive. Requests for objects consult only the reachable peers, so a region that is cut off
+keeps serving them. `rucket.service.geo.sending.confirmation` covers the requests that need a peer.
 
 Two sources show that a peer is unresponsive. The stream to that peer stores its state, which all
 processes can read, and each process remembers its own timeouts (`Peer.is_unresponsive`). Every call
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def is_stream_unreachable(snapshot: Snapshot, region: str) -> bool:
     """Returns whether the stream to a region gets no response. A paused stream cannot tell."""
     stream = STATE.read(snapshot, STREAM_PREFIX + region)
-    return stream is not None and stream.state == UNREACHABLE and not _is_paused(snapshot)
+    return stream is not None and stream.state == UNREACHABLE and not is_paused(snapshot)
 
 
 def responsive_peers(context: ServiceContext, peers: Iterable[Peer]) -> list[Peer]:
@@ -44,10 +44,11 @@ def responsive_peers(context: ServiceContext, peers: Iterable[Peer]) -> list[Pee
 
 def reachable_peers(context: ServiceContext, peers: Iterable[Peer]) -> list[Peer]:
     """Returns the peers that are worth a call, without contacting any of them."""
-    return [] if context.index.read(_is_paused) else responsive_peers(context, peers)
+    return [] if context.index.read(is_paused) else responsive_peers(context, peers)
 
 
-def _is_paused(snapshot: Snapshot) -> bool:
+def is_paused(snapshot: Snapshot) -> bool:
+    """Returns whether an operator has paused replication in this region."""
     return PAUSED[JobName.REGION_REPLICATION].exists(snapshot)
 
 

@@ -6,8 +6,8 @@ import msgspec
 
 from rucket.service.geo.absence import AbsenceChange
 from rucket.service.geo.comparison.reports import ResolveRequest
+from rucket.service.geo.override import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
-from rucket.service.geo.serving.serving_status import ServeRequest
 from rucket.wire.admin import api, geo, limits, quotas, sessions
 from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck
@@ -588,9 +588,10 @@ SECTIONS: Final[dict[str, list[Route]]] = {
         (
             "POST /_geo/away",
             (
-                "Declares an unavailable region [away](../guides/regions.md#long-outages), or "
-                "cancels that if `away` is false. Returns `away_since_ms`, and up to 1,000 buckets "
-                "whose `homes` you can move."
+                "Declares one or several regions [away](../guides/regions.md#long-outages) in all "
+                "surviving regions, and moves their homes here. If `away` is false, it cancels "
+                "the declaration. Returns `away_since_ms`, the `unnotified` survivors, and the "
+                "`home_count` of the homes that remain. Repeat the request until that count is 0."
             ),
             AbsenceChange,
         ),

@@ -37,6 +37,7 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
     CONFIRMED,
+    EXPIRY_WAIVER,
     FAILING_SINCE,
     MISSED_ACLS,
     OUTDATED,
@@ -314,6 +315,8 @@ KINDS_OF_NOTES = (
     _plain_kind(serving.OPENING, serving.Opening("new", 1234, HLC, is_override=True)),
     _plain_kind(serving.FIRST_DEPLOYMENT, b""),
     _plain_kind(serving.SERVES_ALONE, 1234),
+    _plain_kind(serving.ACKNOWLEDGED["eu"], 1234),
+    _plain_kind(EXPIRY_WAIVER, 1234, "geo/eu"),
     _plain_kind(serving.WAITS["eu"], "region eu has not joined yet"),
     Kind("geo/eu", "told", _report_sent, lambda r: watermarks.replicated_by_all(r.index, ["eu"])),
     Kind(

@@ -48,7 +48,7 @@ def print_outage(peer: dict[str, Any]) -> None:
         buckets = "1 bucket" if count == 1 else f"{count:,} buckets"
         typer.echo(
             f"\nObjects in {buckets} may not expire without {name}, so this region can fill up. "
-            f"For a long outage, run `rucket geo away {name} --move-homes`"
+            f"For a long outage, run `rucket geo away {name}`"
         )
 
 

@@ -61,7 +61,8 @@ def serve(
     """Make a new or restored region serve clients before it has caught up.
 
     Until it has caught up, the region can deny that objects exist, serve deleted objects, and
-    accept deleted keys. The changes that clients make there reach all regions.
+    accept deleted keys. The changes that clients make there reach all regions. The regions that do
+    not respond are declared away, as with `rucket geo away`.
     """
     body = {"dry_run": not is_confirmed, "first_deployment": is_first_deployment}
     serving = common.connect().request("POST", "serve", body=body, prefix=PREFIX)

@@ -3,11 +3,15 @@
 ::
 
     each peer:   responds ──> ends its full sync ──> delivers a barrier ──┐
-    all peers:   open <── earlier grants work <── comparison, if needed <─┘
+    all peers:   open <── grants work <── readmission <── comparison <────┘
 
 A peer delivers its changes whether or not it serves clients itself, so regions that are all closed
 cannot wait for each other. An absent peer may hold the only current data. The region therefore
 waits for that peer, unless another peer serves clients. It then knows as much as that peer.
+
+A peer that has declared this region away must readmit it, as
+`rucket.service.geo.membership.absences` describes. An absent peer has probably made the same
+declaration. That peer is then left out only if it is away itself.
 
 A backfill from its only peer completes a new region. In all other cases, only a comparison finds
 the changes that this region has made and lost, and the deleted versions that it has kept or
@@ -31,11 +35,23 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import store_notes
 from rucket.service.geo.comparison import notes as comparison
-from rucket.service.geo.membership.closing import open_region
+from rucket.service.geo.membership.closing import (
+    PeerReport,
+    check_report,
+    close_region,
+    open_region,
+)
 from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
 from rucket.state.grants.pending_grants import pending_grants
-from rucket.state.regions.serving import CLOSURE, FIRST_DEPLOYMENT, STREAM, WAITS, Reason
+from rucket.state.regions.serving import (
+    ACKNOWLEDGED,
+    CLOSURE,
+    FIRST_DEPLOYMENT,
+    STREAM,
+    WAITS,
+    Reason,
+)
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
@@ -79,6 +95,8 @@ class _Peer:
     Attributes:
         handshake: The peer's last response.
         absent_since_s: When the peer began to be absent or unjoined.
+        has_skipped: Whether the peer may have made changes without this region after the barrier.
+        ends_absence_ms: The peer's declaration that the next barrier ends.
     """
 
     wait: str = ""
@@ -88,12 +106,19 @@ class _Peer:
     barrier_hlc: int = 0
     barrier_sent_s: float = -math.inf
     may_have_old_state: bool = False
+    has_skipped: bool = False
+    ends_absence_ms: int = 0
 
     @property
     def is_source(self) -> bool:
         """Whether this region has the changes of this peer, and this peer serves clients."""
         is_serving = self.handshake is not None and not self.handshake.is_catching_up
         return self.stage is _Stage.ARRIVED and is_serving
+
+    @property
+    def absences(self) -> Mapping[str, int]:
+        """The regions that this peer has declared away."""
+        return (self.handshake and self.handshake.absences) or {}
 
 
 class RegionOpening:
@@ -112,8 +137,9 @@ class RegionOpening:
         self._is_deciding = False
         self._begin(None)
 
-    def _begin(self, closure: Closure | None) -> None:
-        self._closure = closure
+    def _begin(self, closure: Closure | None, reports: tuple[int, ...] = ()) -> None:
+        self._closure, self._reports = closure, reports
+        self._was_away = closure is not None and closure.reason == Reason.OUTDATED
         self._peers = {name: _Peer() for name in self._regions}
         self._begun_s, self._caught_up_s = self._now_s(), math.inf
         self._compared_peers: object = None
@@ -146,8 +172,9 @@ class RegionOpening:
             OperatingError: The local region cannot be read or written at the moment.
         """
         index = self._context.index
-        if (closure := index.read(CLOSURE.read)) != self._closure:
-            self._begin(closure)
+        closure, reports = index.read(self._read_closure)
+        if (closure, reports) != (self._closure, self._reports):
+            self._begin(closure, reports)
         if not index.read(joined_region_name):
             is_starting = self._now_s() - self._begun_s < _QUICK_POLLS_S
             return no_work(_POLL_S_MIN if is_starting else _OPEN_POLL_S)
@@ -163,6 +190,11 @@ class RegionOpening:
                 self._is_deciding = False
         is_recent = self._now_s() - self._begun_s < _QUICK_POLLS_S
         return StepResult(_POLL_S_MIN if is_recent else _POLL_S_MAX, is_working=True)
+
+    def _read_closure(self, snapshot: Snapshot) -> tuple[Closure | None, tuple[int, ...]]:
+        """Returns the closure, and the peers' reports. A new report restarts the catch-up."""
+        reports = tuple(ACKNOWLEDGED[name].read(snapshot) for name in self._regions)
+        return CLOSURE.read(snapshot), reports
 
     # --- One peer
 
@@ -180,7 +212,8 @@ class RegionOpening:
             # A peer that has been rolled back may have lost the barrier.
             is_due = started_s - peer.barrier_sent_s > _BARRIER_INTERVAL_S
             if is_following and is_due and peer.stage is not _Stage.ARRIVED:
-                response = await self._call(name, region.send_changes, Batch(local, (), (BARRIER,)))
+                barrier = Batch(local, (), (BARRIER,), ends_absence_ms=peer.ends_absence_ms)
+                response = await self._call(name, region.send_changes, barrier)
                 peer.barrier_hlc = peer.barrier_hlc or response.barrier_hlc
                 peer.barrier_sent_s = started_s
         except (OperatingError, TimeoutError) as error:
@@ -201,7 +234,11 @@ class RegionOpening:
                 wait = f"region {name} has its own data. Run `rucket geo join` in that region"
             self._mark_absent(peer, _Stage.UNJOINED, wait, started_s)
             return
+        await check_report(context, PeerReport(name, 0, handshake.outdated_hlc))
         peer.handshake, peer.absent_since_s = handshake, math.inf
+        if local in peer.absences:
+            self._was_away = True
+            peer.has_skipped |= peer.absences[local] != peer.ends_absence_ms
         was_closed = handshake.is_catching_up or handshake.caught_up_ms > closure.closed_ms
         peer.may_have_old_state |= was_closed and handshake.catch_up_reason != Reason.NEW
         if peer.stage is _Stage.ARRIVED:
@@ -234,15 +271,61 @@ class RegionOpening:
         is_assumed = is_first and all(each.stage is _Stage.ABSENT for each in missing)
         has_source = any(each.is_source for each in peers.values())
         are_gone = all(self._now_s() - each.absent_since_s > RESPONSE_TIMEOUT_S for each in missing)
-        is_complete = not missing or is_assumed or (has_source and are_gone)
+        may_leave_out = has_source and are_gone and self._may_leave_out_missing()
+        is_complete = not missing or is_assumed or may_leave_out
         has_gaps = bool(missing) and not is_assumed
         if not (is_complete and await self._is_compared(closure, has_gaps=has_gaps)):
             self._caught_up_s = math.inf
-        elif self._have_grants_settled() and context.index.read(CLOSURE.read) == closure:
-            await open_region(context, closure, is_settled=not (missing and is_assumed))
-            self._begin(None)
+        elif peers is self._peers and self._is_readmitted() and self._have_grants_settled():
+            await self._open(closure, is_assumed=bool(missing) and is_assumed)
             return
         await self._record_waits()
+
+    def _may_leave_out_missing(self) -> bool:
+        """Returns whether no missing peer can be making changes without this region."""
+        sources = [each.handshake for each in self._peers.values() if each.is_source]
+        if not self._was_away or all(each and each.absences is None for each in sources):
+            return True
+        blocking = {
+            name: peer
+            for name, peer in self._peers.items()
+            if peer.stage is not _Stage.ARRIVED and not self._is_away(name)
+        }
+        for name, peer in blocking.items():
+            peer.wait = (
+                f"region {name} is unavailable, and may still make changes without this region. "
+                f"Restore the connection. If that region is down, run `rucket geo away {name}` in "
+                "a region that serves clients"
+            )
+        return not blocking
+
+    def _is_away(self, name: str) -> bool:
+        return any(name in each.absences for each in self._peers.values() if each.is_source)
+
+    def _is_readmitted(self) -> bool:
+        """Starts a second barrier in each peer that has skipped this region, if there is one."""
+        local, is_readmitted = self._context.settings.region, True
+        for name, peer in self._peers.items():
+            if peer.stage is _Stage.ARRIVED and (peer.has_skipped or local in peer.absences):
+                peer.stage, peer.barrier_hlc, peer.barrier_sent_s = _Stage.SENDING, 0, -math.inf
+                peer.has_skipped, peer.ends_absence_ms = False, peer.absences.get(local, 0)
+                peer.wait = f"region {name} has not readmitted this region yet"
+                is_readmitted = False
+        return is_readmitted
+
+    async def _open(self, closure: Closure, *, is_assumed: bool) -> None:
+        context, reports = self._context, self._reports
+        if context.index.read(self._read_closure) != (closure, reports):
+            return
+        absent = {
+            name: not is_assumed
+            for name, peer in self._peers.items()
+            if peer.stage is not _Stage.ARRIVED and (is_assumed or self._is_away(name))
+        }
+        await open_region(context, closure, absent, is_settled=not is_assumed)
+        self._begin(None)
+        if context.index.read(self._read_closure)[1] != reports:
+            await close_region(context, Reason.OUTDATED)  # A report has raced with the opening.
 
     async def _is_compared(self, closure: Closure, *, has_gaps: bool) -> bool:
         """Starts a comparison if one is needed, and returns whether it permits the opening."""

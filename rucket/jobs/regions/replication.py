@@ -48,7 +48,7 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import Batch
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
-from rucket.service.geo.membership.absences import end_inherited_absence
+from rucket.service.geo.membership.absences import end_inherited_waiver
 from rucket.service.geo.membership.closing import check_report, is_reused, report_in
 from rucket.service.geo.membership.joining import join_if_new
 from rucket.service.geo.moves.move_order import MoveOrder
@@ -75,6 +75,7 @@ from rucket.state.rules.stream_rules import stream_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from rucket.model.messages.region_messages import RegionHandshake
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
     from rucket.state.changes import Change
@@ -171,7 +172,7 @@ class RegionStream:
         async def replicate() -> StepResult:
             nonlocal has_joined
             has_joined = has_joined or await join_if_new(self._ports.gateway)
-            await end_inherited_absence(self._ports.gateway, self._ports.other.name)
+            await end_inherited_waiver(self._ports.gateway, self._ports.other.name)
             return await self.step() if has_joined else StepResult(_RETRY_S)
 
         return Job(
@@ -267,21 +268,27 @@ class RegionStream:
         This detects data loss even if the connection was never interrupted. Returns whether the
         stream was restarted.
         """
-        heard, known = (await self._handshakes.perform()).heard, self._connection.heard
+        handshake = await self._handshakes.perform()
+        if handshake.outdated_hlc:  # The other region's stream may be unable to report this.
+            await self._check_report(handshake)
+        heard, known = handshake.heard, self._connection.heard
         if known is None or (heard is not None and heard.sequence_number >= known.sequence_number):
             return False
         self.reset()
         await self._begin()
         return True
 
-    async def _begin(self) -> None:
-        connection = self._connection
-        handshake = await self._handshakes.perform()
+    async def _check_report(self, handshake: RegionHandshake) -> None:
         await check_report(
             self._ports.gateway,
             report_in(handshake, self._ports.gateway.settings.region),
             partial(self._tasks.run_blocking, is_reused, self._ports.log),
         )
+
+    async def _begin(self) -> None:
+        connection = self._connection
+        handshake = await self._handshakes.perform()
+        await self._check_report(handshake)
         position, full_sync = await self._tasks.run_blocking(self._load)
         self._link.superseded.restore(self._stored_skips)
         heard, new_sync = handshake.heard, None

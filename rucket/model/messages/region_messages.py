@@ -27,6 +27,7 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.grant_order import GrantOrder, PendingChanges, PendingSummary  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.messages.absence_messages import AbsenceNotice  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -111,6 +112,8 @@ class RegionHandshake(Record, frozen=True):
         is_catching_up: whether this region serves no clients yet.
         catch_up_reason, caught_up_ms: the reason for this region's current or last catch-up, and
             the end of the last one.
+        absences: the regions that this region has declared away, with the time of each declaration
+            in milliseconds. This is None in release 0.7.0.
     """
 
     protocol_version: int
@@ -130,6 +133,7 @@ class RegionHandshake(Record, frozen=True):
     is_catching_up: bool = False
     catch_up_reason: str = ""
     caught_up_ms: int = 0
+    absences: dict[str, int] | None = None
 
 
 class SentKey(Record, frozen=True):
@@ -267,8 +271,12 @@ class Batch(Record, frozen=True):
             name is empty. Such a batch has no changes.
         is_unordered: set if the batch may overtake the deletions of objects. The receiver then does
             not take the deletion of a bucket from it, because the bucket would reappear.
-        confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set only together with `told`.
+        confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set together with `told`, or in a batch
+            without changes.
         dependency_query: set only together with `removals_in`.
+        absence: an operator's declaration about other regions. Such a batch has no changes.
+        ends_absence_ms: asks the receiver to end this declaration that the sender is away, before
+            it commits the batch's `BARRIER`.
     """
 
     region: str
@@ -285,6 +293,8 @@ class Batch(Record, frozen=True):
     confirmed_hlc: Hlc = 0
     outdated_hlc: Hlc = 0
     dependency_query: DependencyQuery | None = None
+    absence: AbsenceNotice | None = None
+    ends_absence_ms: int = 0
 
 
 @enum.unique
@@ -330,6 +340,8 @@ class BatchResponse(Record, frozen=True):
         pending_grants: the receiver's pending grants after a batch from the restriction lane. This
             is None for other batches, and if the receiver's release does not report it.
         dependency, unsent: the response to `Batch.removals_in`.
+        responding: the regions of `Batch.absence` that respond to the receiver. This is None for
+            other batches, and in release 0.7.0.
     """
 
     results: tuple[Result, ...]
@@ -338,6 +350,7 @@ class BatchResponse(Record, frozen=True):
     pending_grants: PendingSummary | None = None
     dependency: Dependency | None = None
     unsent: UnsentWrites | None = None
+    responding: tuple[str, ...] | None = None
 
 
 class UploadRequest(Record, frozen=True):

@@ -327,7 +327,7 @@ RUNBOOKS: Final = {
     "RucketOutageFillsDevice": _runbook(
         "regions.md#long-outages",
         "Run `rucket geo status` to see which region is unavailable, and bring it back if you can.",
-        "Otherwise, run `rucket geo away REGION --move-homes`, read the preview, and add `--yes`.",
+        "Otherwise, run `rucket geo away REGION`, read the preview, and add `--yes`.",
         "If the region is already away, add space. Remove the region if it is permanently lost.",
     ),
     "RucketRegionsDiffer": _runbook(

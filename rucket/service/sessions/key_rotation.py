@@ -5,6 +5,9 @@
     pending ── every region has it ──> active ── every region has a newer active key ──> retired
                                                  deleted <── its last token has expired ──┘
 
+The first key does not wait for an unavailable region, because nobody could sign in during the
+outage. That region receives the key through replication, like a user that was created meanwhile.
+
 STS calls drive these steps, so a deployment that never issues a session has no keys. Each step is
 idempotent, and any number of processes and regions may perform it at the same time.
 """
@@ -14,6 +17,7 @@ from __future__ import annotations
 import logging
 import math
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -21,6 +25,7 @@ import msgspec
 from rucket.model.errors import CorruptionError, OperatingError, S3Error, ServiceUnavailable
 from rucket.model.messages.region_messages import Batch, Result, SentEntity
 from rucket.ports.index import Table
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, unwrap_key, wrap_key
 from rucket.service.sessions.revocation import all_revocations, is_key_revoked
@@ -43,6 +48,7 @@ A key is kept for longer if `server.max_session_s` exceeds that lifetime.
 """
 
 _FIRST_KEY_TIMEOUT_S: Final = 20.0
+_OFFER_TIMEOUT_S: Final = 5.0
 _RETRY_INTERVAL_S: Final = 60.0
 _CLOCK_WAITS_MAX: Final = 10
 _CLOCK_WAIT_S: Final = 0.5
@@ -77,10 +83,10 @@ class SessionKeys:
         self._problem = ""
 
     async def current(self) -> UsableKey:
-        """Returns the newest key that every region has. Rotation happens in the background.
+        """Returns the newest active key. Rotation happens in the background.
 
         Raises:
-            ServiceUnavailable: There is no such key yet, and the first key cannot be distributed.
+            ServiceUnavailable: There is no such key yet, and the first key cannot be stored.
         """
         keys = self._keys()
         key = _newest_active(keys)
@@ -89,8 +95,8 @@ class SessionKeys:
             key = _newest_active(self._keys())
             if key is None:
                 raise ServiceUnavailable(
-                    "The key that protects session tokens has not reached every region "
-                    f"yet{f' ({self._problem})' if is_done else ''}. Try again."
+                    "The key that protects session tokens could not be stored"
+                    f"{f' ({self._problem})' if is_done else ''}. Try again."
                 )
             return key
         now_s = self._context.clock.monotonic_s()
@@ -113,7 +119,7 @@ class SessionKeys:
         key = _newest_active(self._keys())
         if key is None or self._is_due(key):
             pending = await self._pending_key()
-            await self._distribute(pending)
+            await (self._offer(pending) if key is None else self._distribute(pending))
             await self._write([pending.changed(is_active=True)])
         keys = self._keys()
         key = _newest_active(keys)
@@ -161,28 +167,38 @@ class SessionKeys:
             keys = self._keys()
         return keys[-1]
 
+    async def _offer(self, key: UsableKey) -> None:
+        """Sends a key to the regions that accept it in time."""
+        tasks, regions = self._context.tasks, self._context.peer_regions
+
+        async def offer(name: str) -> None:
+            with suppress(ServiceUnavailable, TimeoutError):
+                await tasks.within(_OFFER_TIMEOUT_S, self._send(key, name))
+
+        await for_each_concurrently(tasks, regions, offer, len(regions))
+
     async def _distribute(self, key: UsableKey) -> None:
-        """Sends a key directly to every other region, and waits until all of them have stored
-        it.
-        """
+        """Waits until every other region has stored a key."""
+        for name in self._context.peer_regions:
+            await self._send(key, name)
+
+    async def _send(self, key: UsableKey, name: str) -> None:
         context = self._context
         sent = SentEntity(export_entity(key.entity, context.settings.sealing_key))
-        batch = Batch(context.settings.region, (), (sent,))
-        for name, region in context.peer_regions.items():
-            for _ in range(_CLOCK_WAITS_MAX):
-                try:
-                    response = await context.tasks.run_blocking(region.send_changes, batch)
-                except OperatingError as error:
-                    _logger.warning("Region %s did not accept a session key: %s", name, error)
-                    raise ServiceUnavailable(
-                        f"region {name} is unreachable, has not joined the deployment, or has not "
-                        "been upgraded"
-                    ) from error
-                if Result.AHEAD not in response.results:
-                    break
-                await context.tasks.sleep(_CLOCK_WAIT_S)
-            else:
-                raise ServiceUnavailable(f"the clock of region {name} is behind")
+        batch, region = Batch(context.settings.region, (), (sent,)), context.peer_regions[name]
+        for _ in range(_CLOCK_WAITS_MAX):
+            try:
+                response = await context.tasks.run_blocking(region.send_changes, batch)
+            except OperatingError as error:
+                _logger.warning("Region %s did not accept a session key: %s", name, error)
+                raise ServiceUnavailable(
+                    f"region {name} is unreachable, has not joined the deployment, or has not "
+                    "been upgraded"
+                ) from error
+            if Result.AHEAD not in response.results:
+                return
+            await context.tasks.sleep(_CLOCK_WAIT_S)
+        raise ServiceUnavailable(f"the clock of region {name} is behind")
 
     async def _write(self, writes: list[EntityWrite]) -> None:
         context = self._context

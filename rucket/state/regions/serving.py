@@ -69,5 +69,8 @@ The closure itself stays, because the region must still catch up when it rejoins
 FIRST_DEPLOYMENT: Final = Note(STREAM, b"first", RAW, None)
 """Exists if no region had data when this region was created, so silent peers need no wait."""
 
+ACKNOWLEDGED: Final = Note(STREAM, b"reported/", unsigned(8), 0)
+"""By peer, the last `RegionHandshake.outdated_hlc` on which this region has acted."""
+
 WAITS: Final = Note(STREAM, b"wait/", TEXT, "")
 """What the catch-up waits for, by peer. The text completes "The job is waiting, because ..."."""

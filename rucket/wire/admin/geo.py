@@ -6,11 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.service.geo import conflicts
+from rucket.service.geo import conflicts, override
 from rucket.service.geo.comparison import reports
 from rucket.service.geo.membership import joining
 from rucket.service.geo.requests import bucket_placement, conflict_erasure
-from rucket.service.geo.serving import serving_status
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.routing import Deferral, RouteTable
 
@@ -67,8 +66,8 @@ async def _join(context: GatewayContext, request: Request) -> Response:
 
 @routes.add("POST /_geo/serve", "admin:ServeRegion")
 async def _serve(context: GatewayContext, request: Request) -> Response:
-    payload = decode_document(await request.body() or b"{}", serving_status.ServeRequest)
-    return json_response(await serving_status.serve_now(context, payload))
+    payload = decode_document(await request.body() or b"{}", override.ServeRequest)
+    return json_response(await override.serve_now(context, payload))
 
 
 @routes.add("GET /_geo/conflicts", "admin:ListConflicts")

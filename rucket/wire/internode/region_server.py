@@ -52,7 +52,10 @@ from rucket.ports.asgi import (
 )
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.context import GatewayContext
+from rucket.service.geo.absence import respond_to_notice
 from rucket.service.geo.comparison.responder import respond_to_comparison
+from rucket.service.geo.membership.absences import find_absences, readmit
+from rucket.service.geo.membership.closing import PeerReport, check_report
 from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import announced_position
 from rucket.service.geo.progress.backlog import measure_backlog
@@ -147,6 +150,7 @@ async def _handshake(request: AcceptedRequest) -> RegionHandshake:
         outdated_hlc = OUTDATED.read(snapshot, stream)
         closure = find_closure(snapshot, context.settings, context.clock.wall_ms())
         opening = OPENING.read(snapshot)
+        absences = find_absences(snapshot, context.settings.other_regions)
     catch_up = closure or opening
     return RegionHandshake(
         PROTOCOL_VERSION,
@@ -166,6 +170,7 @@ async def _handshake(request: AcceptedRequest) -> RegionHandshake:
         is_catching_up=closure is not None,
         catch_up_reason="" if catch_up is None else catch_up.reason,
         caught_up_ms=0 if opening is None else opening.opened_ms,
+        absences=absences,
     )
 
 
@@ -174,6 +179,13 @@ async def _apply_changes(request: AcceptedRequest) -> Record:
     request.body.clear()  # Many requests wait for the disk at once, so each keeps only one copy.
     if batch.dependency_query is not None and batch.dependency_query.relay_to:
         return await _coordinator(request).dependencies.relay(batch)
+    if batch.absence is not None:
+        return await respond_to_notice(request.context, batch.absence)
+    if batch.ends_absence_ms:
+        await readmit(request.context, request.sender, batch.ends_absence_ms)
+    if batch.outdated_hlc and batch.told is None:
+        report = PeerReport(request.sender, batch.confirmed_hlc, batch.outdated_hlc)
+        await check_report(request.context, report)
     return await IncomingChanges(request.context).apply(batch)
 
 

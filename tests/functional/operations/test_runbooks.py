@@ -41,7 +41,6 @@ _COMPLETED = {
     "admin quota set BUCKET": ["admin quota set BUCKET --objects 100"],
     "admin replication status": ["admin replication status BUCKET"],
     "geo away REGION": ["geo away REGION --yes"],
-    "geo away REGION --move-homes": ["geo away REGION --move-homes --yes"],
     "geo erase": ["geo erase BUCKET --yes"],
     "geo resolve": ["geo resolve keep BUCKET --yes"],
     "import abandon BUCKET": [f"{_IMPORT}abandoned", "import abandon abandoned"],

@@ -220,7 +220,7 @@ def test_a_restored_region_does_not_rely_on_an_old_absence(tmp_path, stack):
     wait_until(is_lifecycle_held, "the hold on lifecycle rules")
     assert rucket(eu, "geo", "serve", "--yes").returncode == 0
 
-    assert "since" not in rucket(eu, "geo", "away", US).stdout
+    wait_until(is_lifecycle_held, "the hold after the override")
     assert client(eu).head_object(Bucket="logs", Key="kept")
 
 

@@ -81,7 +81,7 @@ def test_objects_expire_once_the_home_region_is_declared_away(tmp_path, stack):
     (peer,) = regions.geo_command(US, "status")["regions"]
     assert (peer["held_buckets"], peer["incoming"]["size_bytes"]) == (1, None)
 
-    with Procedure("regions.md#long-outages") as procedure:
+    with Procedure("regions.md#when-a-region-is-down") as procedure:
         procedure.run("rucket geo away", survivor, exit_code=1)
         assert keys(us, "logs") == ["key"]
         procedure.run("rucket geo away", survivor)

@@ -97,7 +97,7 @@ def test_expired_objects_stay_deleted_and_unsent_writes_survive(versioning):
         assert await read_everywhere(regions, "/logs/old") == {404}
         assert await read_everywhere(regions, "/logs/rewritten") == {b"new"}
         assert await read_everywhere(regions, "/logs/unsent") == {b"new"}
-        await regions.tasks.sleep(2)
+        await regions.tasks.sleep(20)
         assert not has_note(regions, AWAY)
 
     run_coordinated(story)
@@ -133,8 +133,8 @@ def test_an_unsent_lock_defeats_an_expiration_in_the_new_home():
         hold = "<LegalHold><Status>ON</Status></LegalHold>"
         await regions.do("us", f"PUT /logs/key?legal-hold=&versionId={version}", hold)
 
-        assert (await declare(regions))["homes"] == ["logs"]
-        await regions.do("eu", "PUT /_geo/buckets/logs", '{"home_region": "eu"}')
+        assert (await declare(regions, dry_run=True))["homes"] == ["logs"]
+        assert (await declare(regions))["moved_count"] == 1
         await regions.tasks.sleep(2)
         assert await lifecycle_of_eu(regions).run() == 1
         assert version not in texts(await regions.do("eu", "GET /logs?versions="), "VersionId")
@@ -210,7 +210,7 @@ def test_a_declaration_from_old_state_does_not_apply_to_a_region_that_responds()
     run_coordinated(story)
 
 
-def test_a_declaration_from_before_the_start_may_be_a_snapshot_and_must_be_repeated():
+def test_after_a_restart_lifecycle_rules_wait_until_the_declaration_is_repeated():
     async def story(regions):
         await remove_rule_without_eu(regions)
         assert (await declare(regions))["away_since_ms"]
@@ -218,7 +218,7 @@ def test_a_declaration_from_before_the_start_may_be_a_snapshot_and_must_be_repea
         regions.regions["eu"].kill_all()
         await regions.tasks.sleep(20)
 
-        assert not has_note(regions, AWAY)
+        assert has_note(regions, AWAY)
         assert has_note(regions, OUTDATED)
         lifecycle = lifecycle_of_eu(regions)
         with pytest.raises(IncompleteStateError, match="rucket geo away us"):

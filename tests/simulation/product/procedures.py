@@ -8,7 +8,7 @@ from rucket.backup.cluster_backup import choose_backup, restore_cluster
 from rucket.model.errors import CommitUnknownError
 from rucket.model.messages.serving_messages import ServingState
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.service.geo.serving.serving_status import ServeRequest, serve_now
+from rucket.service.geo.override import ServeRequest, serve_now
 from rucket.state.grants.pending_grants import reported_progress
 from rucket.store.backups.creation import complete_backups
 from tests.simulation.product import claims, database_faults, liveness

@@ -20,9 +20,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.service.commits import store_notes
-from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED, STREAM_PREFIX
+from rucket.service.geo.membership.absences import cancel_absence, declare_away, end_absence
+from rucket.service.geo.progress.stream_notes import OUTDATED, STREAM_PREFIX
 from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.regions.serving import (
+    ACKNOWLEDGED,
     CLOSURE,
     FIRST_DEPLOYMENT,
     OPENING,
@@ -37,7 +39,7 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import highest_received_hlc, stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.model.messages.region_messages import RegionHandshake
     from rucket.model.records import StreamPosition
@@ -106,19 +108,22 @@ async def check_report(
         await store_notes(context, STREAM)
     if (closure := await _find_closure(context, report, has_reused)) is None:
         return
+    notes = [ACKNOWLEDGED[report.peer].update(report.outdated_hlc)] if report.outdated_hlc else []
     stream = STREAM_PREFIX + report.peer
     is_mutual = context.index.read(lambda snapshot: OUTDATED.exists(snapshot, stream))
-    if closure.reason == Reason.OUTDATED and is_mutual:
+    if closure.closed_ms:
+        # The catch-up starts again. The closure is stored too, because it may have just ended.
+        await store_notes(context, STREAM, CLOSURE.update(closure), *notes)
+    elif closure.reason == Reason.OUTDATED and is_mutual:
         # Both regions have kept serving. Closing both would leave the clients without a region.
-        # The opening comes first, or a concurrent check would find neither note.
-        opening = Opening(closure.reason, 0, closure.announced_hlc)
-        await store_notes(context, STREAM, OPENING.update(opening))
-        await store_notes(context, stream, OUTDATED.deletion())
+        # The acknowledgement comes first, or a concurrent check would find neither note.
+        await store_notes(context, STREAM, *notes)
+        await end_absence(context, report.peer)
     else:
         # A peer can report the loss before a restored region has joined.
         is_restored = context.index.read(partial(may_rejoin, now_ms=context.clock.wall_ms()))
         reason = Reason.RESTORED if is_restored else Reason(closure.reason)
-        await close_region(context, reason, closure.announced_hlc)
+        await close_region(context, reason, closure.announced_hlc, *notes)
 
 
 async def _find_closure(
@@ -126,9 +131,12 @@ async def _find_closure(
     report: PeerReport,
     has_reused: Callable[[StreamPosition], Awaitable[bool]] | None,
 ) -> Closure | None:
+    """Returns the closure that a report requires. Its `closed_ms` is 0 unless it is stored."""
     with context.index.snapshot() as snapshot:
-        if CLOSURE.exists(snapshot):
-            return None
+        # The clocks may differ, so the timestamp only identifies the report.
+        is_outdated = report.outdated_hlc not in (0, ACKNOWLEDGED[report.peer].read(snapshot))
+        if (closure := CLOSURE.read(snapshot)) is not None:
+            return closure if is_outdated and closure.reason != Reason.RESTORING else None
         settled_hlc = _settled_hlc(snapshot)
         received_hlc = highest_received_hlc(snapshot, report.peer)
         sent = stream_position(snapshot, STREAM_PREFIX + report.peer)
@@ -140,17 +148,17 @@ async def _find_closure(
             continue
         if position.sequence_number > applied_number or (has_reused and await has_reused(position)):
             lost_hlcs.append(position.hlc)
-    lost_hlc = max(lost_hlcs, default=0)
-    if (announced_hlc := max(lost_hlc, report.outdated_hlc)) <= settled_hlc:
-        return None
-    reason = Reason.ROLLED_BACK if lost_hlc > settled_hlc else Reason.OUTDATED
-    return Closure(reason.value, 0, announced_hlc)
+    if (lost_hlc := max(lost_hlcs, default=0)) > settled_hlc:
+        return Closure(Reason.ROLLED_BACK.value, 0, lost_hlc)
+    return Closure(Reason.OUTDATED.value, 0) if is_outdated else None
 
 
-async def close_region(context: ServiceContext, reason: Reason, announced_hlc: int = 0) -> None:
+async def close_region(
+    context: ServiceContext, reason: Reason, announced_hlc: int = 0, *notes: StreamNote
+) -> None:
     """Makes this region refuse clients until it has caught up."""
     closure = Closure(reason.value, context.clock.wall_ms(), announced_hlc)
-    await store_notes(context, STREAM, CLOSURE.update(closure))
+    await store_notes(context, STREAM, CLOSURE.update(closure), *notes)
     if reason is not Reason.RESTORING:
         _logger.warning(
             "this region is %s, and serves no clients until it has caught up with the other "
@@ -162,6 +170,7 @@ async def close_region(context: ServiceContext, reason: Reason, announced_hlc: i
 async def open_region(
     context: ServiceContext,
     closure: Closure,
+    absent: Mapping[str, bool],
     *,
     is_override: bool = False,
     is_settled: bool = True,
@@ -169,6 +178,7 @@ async def open_region(
     """Ends a closure.
 
     Args:
+        absent: The peers to declare away, and whether each must close when it returns.
         is_settled: False if the region only assumes that it lacks nothing. A peer's report can
             then still close the region.
     """
@@ -183,7 +193,9 @@ async def open_region(
         return
     if has_old_absences(closure):
         for name in context.settings.other_regions:
-            await store_notes(context, STREAM_PREFIX + name, AWAY.deletion())
+            await cancel_absence(context, name)
+    for name, must_close in absent.items():
+        await declare_away(context, name, must_close=must_close)
     settled_hlc = context.index.read(_settled_hlc)
     if is_settled:
         _, applied_hlc = context.index.read(applied_position)

@@ -94,6 +94,9 @@ TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
 AWAY: Final = Note(STREAMS, b"away", unsigned(8), None)
 """When an operator declared the other region away, in milliseconds. Absent unless it is away."""
 
+EXPIRY_WAIVER: Final = Note(STREAMS, b"waiver", unsigned(8), None)
+"""When an operator let lifecycle rules run without the other region, in milliseconds."""
+
 TAKEN_OVER: Final = Note(STREAMS, b"inherited", unsigned(8), None)
 """The received position of a removed region, once its bucket replication has been taken over."""
 

@@ -14,8 +14,9 @@ then counts as lagging, and the job relies on what that region reports about eac
 (`rucket.service.geo.recovery.old_state`).
 
 The job does not wait for a region that is declared away (`rucket.service.geo.absence`).
-The declaration itself may come from old state. It therefore counts only until a restart, only while
-this region serves clients, and only after the other region has recently failed to respond.
+The declaration itself may come from old state. For this job, it therefore counts only until a
+restart, only while this region serves clients, and only after the other region has recently failed
+to respond.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ from rucket.model.jobs.holds import HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import awaited_regions
-from rucket.service.geo.membership.absences import end_inherited_absence
-from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
+from rucket.service.geo.membership.absences import end_inherited_waiver
+from rucket.service.geo.progress.stream_notes import AWAY, EXPIRY_WAIVER, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import (
     has_reported_progress,
     received_position,
@@ -131,9 +132,11 @@ class CatchUp:
 
     async def _is_away(self, region: PeerRegion) -> bool:
         context, name = self._context, region.name
-        await end_inherited_absence(context, name)
+        await end_inherited_waiver(context, name)
         with context.index.snapshot() as snapshot:
-            if not AWAY.exists(snapshot, STREAM_PREFIX + name) or CLOSURE.exists(snapshot):
+            stream = STREAM_PREFIX + name
+            is_waived = AWAY.exists(snapshot, stream) and EXPIRY_WAIVER.exists(snapshot, stream)
+            if not is_waived or CLOSURE.exists(snapshot):
                 return False
         if context.clock.monotonic_s() < self._silent_until_s.get(name, -math.inf):
             return True

@@ -89,17 +89,18 @@ async def test_the_first_token_works_at_once_in_a_region_with_another_sealing_ke
         assert material not in row
 
 
-async def test_no_token_is_issued_until_every_region_has_the_first_key(sites: Sites) -> None:
+async def test_the_first_token_is_issued_during_an_outage_and_later_works_everywhere(
+    sites: Sites,
+) -> None:
     eu, us, link = await _two_regions(sites)
     link.is_down = True
 
-    for _ in range(3):
-        with pytest.raises(ServiceUnavailable, match="region us"):
-            await _issue(eu)
+    sessions = [await _issue(eu) for _ in range(3)]
 
-    link.is_down = False
-    assert _works(us, await _issue(eu))
+    assert all(_works(eu, session) for session in sessions)
     assert len(eu.index.scan(Table.ENTITIES, b"", None, 100)) == 1
+    await settle(eu, us)
+    assert all(_works(us, session) for session in sessions)
 
 
 async def test_an_old_key_is_used_during_an_outage_and_outlives_its_tokens(sites: Sites) -> None:

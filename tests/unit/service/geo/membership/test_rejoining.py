@@ -14,8 +14,8 @@ from rucket.service.admin.bucket_administration import transfer_bucket
 from rucket.service.geo.membership.former_peers import record_removal_of_peers
 from rucket.service.geo.membership.joining import find_closure, join_if_new
 from rucket.service.geo.membership.rejoining import DetachedCommits
+from rucket.service.geo.override import ServeRequest, serve_now
 from rucket.service.geo.serving.gate import ServingGate
-from rucket.service.geo.serving.serving_status import ServeRequest, serve_now
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.changes import VersionChange

@@ -28,6 +28,10 @@ pin: .venv/installed ## Move all clients of the endpoint to a region, and keep t
 unpin: .venv/installed ## Let the endpoint return to its preferred region
 	@$(RUCKETCTL) unpin --stack $(STACK)
 
+.PHONY: away
+away: .venv/installed ## Let the other regions work without a region that is down: make away REGION=eu ARGS=--yes
+	@$(RUCKETCTL) away --stack $(STACK) $(or $(REGION),$(error Set REGION to the region that is down)) $(ARGS)
+
 .PHONY: env
 env: .venv/installed ## Print the environment for plain pulumi commands, for eval "$(make -s env)"
 	@$(RUCKETCTL) env --stack $(STACK)

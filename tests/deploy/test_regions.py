@@ -108,6 +108,45 @@ def test_an_operator_moves_the_clients_of_the_endpoint(project: Project) -> None
 
 
 @pytest.mark.slow
+def test_one_command_lets_a_stack_work_without_a_region_until_it_returns(project):
+    regions = [_replicating("eu", buckets=[{"name": "photos"}]), _replicating("us")]
+    project.declare({"replicate": True, "regions": regions})
+    project.run("up")
+    versioning = {"Bucket": "photos", "VersioningConfiguration": {"Status": "Enabled"}}
+    assert "eu still serves clients" in project.run("away", "eu", "--yes", expect=1).err
+    project.kill_node("eu", "eu-1")
+    assert "homes that would move to us: 1" in project.run("away", "eu", expect=1).out
+
+    declared = project.terminal().type("make away REGION=eu ARGS=--yes").out
+
+    assert "homes moved to us: 1" in declared
+    project.s3("us").put_bucket_versioning(**versioning)
+    project.s3("us").put_object(Bucket="photos", Key="lock", Body=b"", IfNoneMatch="*")
+    project.run("up")
+    assert project.s3("eu").head_object(Bucket="photos", Key="lock")["VersionId"]
+
+
+@pytest.mark.slow
+def test_a_bucket_changes_in_the_same_up_that_adds_or_gives_up_a_region(project):
+    def declare(versioning, *others):
+        eu = {**first, "buckets": [{"name": "photos", "versioning": versioning}]}
+        project.declare({"replicate": True, "data": "delete", "regions": [eu, *others]})
+
+    first, us, ap = _replicating("eu"), _replicating("us"), _replicating("ap")
+    declare("Enabled", us)
+    project.run("up")
+
+    declare("Suspended", us, ap)
+    project.run("up")
+    assert project.s3("ap").get_bucket_versioning(Bucket="photos")["Status"] == "Suspended"
+
+    project.kill_node("us", "us-1")
+    declare("Enabled", ap)
+    project.run("up", extra={"RUCKET_LOST_REGIONS": "us"})
+    assert project.s3("ap").get_bucket_versioning(Bucket="photos")["Status"] == "Enabled"
+
+
+@pytest.mark.slow
 def test_the_lines_of_a_refusal_keep_what_a_removed_region_declared(project):
     shared = {"name": "shared"}
     eu = _replicating("eu", buckets=[{"name": "photos"}], users=[{"name": "alice"}, shared])

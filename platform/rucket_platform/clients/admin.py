@@ -30,6 +30,7 @@ _TIMEOUT_S = 30.0
 _COMPARISON_POLL_INTERVAL_S = 1.0
 # A comparison survives the restart of a node, whereas a new comparison reads all data again.
 _COMPARISON_OUTAGE_S = 180.0
+_ABSENCE_TIMEOUT_S = 90.0
 _FAILURE_DETECTION_S = 15.0
 # A safety check examines every blob, so its duration grows with the number of objects.
 _SAFETY_CHECK_TIMEOUT_S = 1800.0
@@ -443,6 +444,13 @@ class AdminClient:
     def mark_first_deployment(self) -> None:
         """Let a new region serve without the regions that do not respond, as they have no data."""
         self._request("POST", "/_geo/serve", {"first_deployment": True}, base="")
+
+    def change_absence(
+        self, regions: Sequence[str], *, is_away: bool, is_planned: bool, is_forced: bool
+    ) -> dict[str, Any]:
+        """Declare regions away in all surviving regions, or cancel that declaration."""
+        body = {"region": regions, "away": is_away, "dry_run": is_planned, "force": is_forced}
+        return self._request("POST", "/_geo/away", body, base="", timeout_s=_ABSENCE_TIMEOUT_S)
 
     def compare_regions(
         self, *, stall_timeout_s: float, on_progress: Callable[[Sequence[DataCheck]], None]

@@ -30,6 +30,7 @@ _STACK_COMMANDS = {
     "backup": "run the scheduled backups now, and wait for them",
     "pin": "move all clients of the endpoint to a region, and keep them there",
     "unpin": "let the endpoint return to its preferred region",
+    "away": "declare that a region is down, so that the other regions work without it",
     "rollback": "roll back an upgrade that has not been finalized",
     "finish": "finalize an upgrade, which rules out a rollback",
     "reboot": "reboot the hosts one at a time",

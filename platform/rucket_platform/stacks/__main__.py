@@ -33,6 +33,7 @@ from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.services.endpoint import LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringServices
+from rucket_platform.stacks.absence import AbsenceRequest, change_absence
 from rucket_platform.stacks.automation import Engine, PausedForRestore
 from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.confirmation import confirm
@@ -193,6 +194,12 @@ class Commands:
     def unpin(self) -> int:
         """Let the endpoint return to its preferred region."""
         return self.pin(PinRequest(timeout_s=_PIN_TIMEOUT_S))
+
+    def away(self, request: AbsenceRequest) -> int:
+        """Let the other regions work without some regions that are down."""
+        for line in change_absence(read_outputs(self._engine.outputs()), request):
+            _print(line)
+        return 0
 
     def preview(self) -> int:
         """Show what `up` would change, or why it would be refused."""
@@ -441,6 +448,8 @@ def _run(commands: Commands, options: argparse.Namespace) -> int:
     if options.command == "compare":
         return commands.compare(options.bucket)
     run = getattr(commands, options.command)
+    if options.command == "away":
+        return int(run(AbsenceRequest(options.regions, options.yes, options.force, options.cancel)))
     return int(run(_pin_request(options)) if options.command == "pin" else run())
 
 
@@ -472,6 +481,8 @@ def _parser() -> argparse.ArgumentParser:
         "backup": "run the scheduled backups now, and wait for them",
         "pin": "move all clients of the endpoint to a region, and keep them there unless it fails",
         "unpin": "let the endpoint return to its preferred region",
+        "away": "declare that a region is down and has no clients, so that the others work "
+        "without it",
     }
     for name, description in descriptions.items():
         subparser = commands.add_parser(name, help=description, description=description)
@@ -506,8 +517,8 @@ def _parser() -> argparse.ArgumentParser:
             subparser.add_argument("--region", help="default: all regions that have `backup`")
         if name == "compare":
             subparser.add_argument("--bucket", help="default: all buckets that have `copies`")
-        if name == "pin":
-            _add_pin_arguments(subparser)
+        if name in ("pin", "away"):
+            (_add_pin_arguments if name == "pin" else _add_away_arguments)(subparser)
         if name == "credentials":
             subparser.add_argument(
                 "--region",
@@ -537,6 +548,18 @@ def _add_pin_arguments(parser: argparse.ArgumentParser) -> None:
         "--force",
         action="store_true",
         help="move the clients even if the region lacks their writes. This implies --interrupt",
+    )
+
+
+def _add_away_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("regions", metavar="REGION", nargs="+", help="the regions that are down")
+    parser.add_argument("-y", "--yes", action="store_true", help="proceed instead of previewing")
+    choices = parser.add_mutually_exclusive_group()
+    choices.add_argument(
+        "--force", action="store_true", help="declare a region away even if it still responds"
+    )
+    choices.add_argument(
+        "--cancel", action="store_true", help="end the declaration. Moved homes do not move back"
     )
 
 

@@ -16,7 +16,7 @@ from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.substrates.pods import SETTINGS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
     from typing import Any
 
     from rucket_platform.clients.admin import GeoStatus
@@ -57,6 +57,16 @@ class PodAdmin:
         """Return the region's replication status."""
         with _as_unreachable():
             return self._pods.geo_status()
+
+    def change_absence(
+        self, regions: Sequence[str], *, is_away: bool, is_planned: bool, is_forced: bool
+    ) -> dict[str, Any]:
+        """Declare regions away in all surviving regions, or cancel that declaration."""
+        flags = {"--cancel": not is_away, "--yes": not is_planned, "--force": is_forced}
+        options = [flag for flag, is_set in flags.items() if is_set]
+        command = ("rucket", "geo", "away", *regions, *options, "-f", "json", *SETTINGS)
+        with _as_unreachable():
+            return self._pods.request(self._pod, command, reports_failure=True)
 
     def jobs(self) -> dict[str, Any]:
         """Return the background jobs of all `nodes`, and the jobs that are `paused`."""

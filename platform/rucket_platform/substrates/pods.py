@@ -111,17 +111,29 @@ class Pods:
                 found.append(f"pod {name} reports: {log[-_LOG_TAIL_LENGTH:]}")
         return found
 
-    def execute(self, pod: str | None, command: Sequence[str]) -> str:
+    def execute(
+        self, pod: str | None, command: Sequence[str], *, reports_failure: bool = False
+    ) -> str:
         """Run a command in a pod's server container.
 
         `pod` has the form `pod/NAME`. If it is None, any ready pod is used.
         """
         target = pod or f"statefulset/{self.release}"
-        return self.kubectl("exec", target, "--container", CONTAINER, "--", *command)
+        return self.kubectl(
+            "exec",
+            target,
+            "--container",
+            CONTAINER,
+            "--",
+            *command,
+            reports_failure=reports_failure,
+        )
 
-    def request(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
+    def request(
+        self, pod: str | None, command: Sequence[str], *, reports_failure: bool = False
+    ) -> dict[str, Any]:
         """Run a command with `execute`, and parse its output as JSON."""
-        return self._parsed(self.execute(pod, command))
+        return self._parsed(self.execute(pod, command, reports_failure=reports_failure))
 
     def geo_status(self) -> GeoStatus:
         """Return the replication status that a ready pod reports."""

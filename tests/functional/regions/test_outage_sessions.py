@@ -3,15 +3,16 @@
 import asyncio
 from contextlib import ExitStack
 
+import boto3
 import httpx
 import jwt
 import pytest
 
 from tests.console.client import ConsoleClient
-from tests.console.servers import client_of, console_url
+from tests.console.servers import client_of, console_url, with_console
 from tests.support.certificates import write_private_chain
 from tests.support.regions import NAMES, Regions, rucket_output
-from tests.support.server import ROOT, free_ports
+from tests.support.server import ROOT
 from tests.support.slow_link import SlowLink
 from tests.support.tunnel_proxy import tunnel_proxy
 from tests.unit.service.sessions.store import FakeKeySource, private_key
@@ -29,7 +30,8 @@ def _sign_in(server, _issuer_url):
 def _get_session_token(server, _issuer_url):
     found = client_of(server, "sts").get_session_token()["Credentials"]
     key = found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"]
-    assert client_of(server, "s3", key).head_object(Bucket="photos", Key="cat")
+    session = boto3.Session(*key, region_name=NAMES[1])
+    assert session.client("s3", endpoint_url=server.endpoint).head_bucket(Bucket="photos")
 
 
 def _exchange_web_token(server, issuer_url):
@@ -69,10 +71,9 @@ def test_sessions_are_issued_while_the_link_drops_all_packets(tmp_path, first):
         settings = {
             "auth": {"issuers": [issuer]},
             "outbound": {"proxy_url": proxy.url},
-            "console": {"bind": f"127.0.0.1:{free_ports(1)[0]}"},
         }
         regions = Regions(tmp_path, {NAMES[1]: settings})
-        link, server = SlowLink(regions, stack), regions.servers[NAMES[1]]
+        link, server = SlowLink(regions, stack), with_console(regions.servers[NAMES[1]])
         _, s3 = regions.start(stack)
         s3.create_bucket(Bucket="photos")
         s3.put_object(Bucket="photos", Key="cat", Body=b"miaow")

@@ -23,6 +23,7 @@ from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.model.identifiers.imported_ids import is_imported
 from rucket.model.objects.imports import import_end_hlc
 from rucket.model.records import REPLICA
+from rucket.state.regions.causality import known_tags
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -127,4 +128,4 @@ def _matches(span: RuleSpan, metadata: ObjectMetadata, hlc: int) -> bool:
     is_in_time = hlc > span.since_hlc or rule.replicates_existing
     if not is_in_time or (span.until_hlc is not None and hlc > span.until_hlc):
         return False
-    return all(metadata.tags.get(tag.key) == tag.value for tag in rule.required_tags)
+    return all(known_tags(metadata).get(tag.key) == tag.value for tag in rule.required_tags)

@@ -17,6 +17,7 @@ from rucket.model.buckets.suspensions import active_lifecycle
 from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
+from rucket.state.regions.causality import known_tags
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
@@ -143,6 +144,31 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
     return min(found, key=lambda item: item[0]) if found else None
 
 
+def may_expire_by_tags(
+    bucket: BucketInfo, key: str, metadata: ObjectMetadata, now_ms: int, day_ms: int
+) -> bool:
+    """Returns whether a rule could already have expired a version if it had other tags."""
+    stored = active_lifecycle(bucket)
+    version = RankedVersion(key, metadata, None, 0, is_only_version=True)
+
+    def is_due(days: int | None) -> bool:
+        return days is not None and modified_ms(metadata) + days * day_ms <= now_ms
+
+    for rule in () if stored is None else rules_of(stored).enabled:
+        found, current = rule.filter, rule.expiration
+        has_tags = found is not None and (found.tag or (found.and_ and found.and_.tag))
+        if not has_tags or not matches_prefix(rule, key) or _matches(rule, version):
+            continue
+        noncurrent = rule.noncurrent_version_expiration
+        if noncurrent is not None and is_due(noncurrent.noncurrent_days):
+            return True
+        if current is not None and (
+            is_due(current.days) or (current.date and (parse_iso8601(current.date) or 0) <= now_ms)
+        ):
+            return True
+    return False
+
+
 def abort_of(bucket: BucketInfo, key: str, initiated_ms: int) -> tuple[int, str] | None:
     """Returns the abort time and rule ID for an incomplete upload, or None if no rule applies."""
     stored = active_lifecycle(bucket)
@@ -225,7 +251,7 @@ def _matches_tags_and_size(
     if metadata.is_delete_marker:
         return not tags and lower_bound is None and upper_bound is None
     return (
-        all(metadata.tags.get(tag.key) == tag.value for tag in tags)
+        all(known_tags(metadata).get(tag.key) == tag.value for tag in tags)
         and (lower_bound is None or metadata.size_bytes > lower_bound)
         and (upper_bound is None or metadata.size_bytes < upper_bound)
     )

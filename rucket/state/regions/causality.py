@@ -104,6 +104,11 @@ def with_causal_history(
     return msgspec.structs.replace(metadata, home_region=region, history=history)
 
 
+def known_tags(metadata: ObjectMetadata) -> dict[str, str]:
+    """Returns a version's tags, or no tags if a lost change has replaced them."""
+    return {} if UNKNOWN_TAGS in change_timestamps(metadata) else metadata.tags
+
+
 def history_of_copy(source: ObjectMetadata) -> VersionHistory | None:
     """Returns the history of a new version that takes over the tags of `source`."""
     hlc = change_timestamps(source).get(UNKNOWN_TAGS)

@@ -42,7 +42,7 @@ from rucket.service.bucket_replication.targets import (
 )
 from rucket.service.data.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import open_object
-from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES, known_tags
 from rucket.state.versions.object_lock import is_stricter
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.wire.http.timestamps import format_exact_iso8601
@@ -481,7 +481,7 @@ def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) ->
         f"{PREFIX}{name}": encode_text(value) for name, value in metadata.user_metadata.items()
     }
     headers["x-amz-storage-class"] = rule.destination.storage_class or metadata.storage_class
-    if metadata.tags:
+    if known_tags(metadata):
         headers["x-amz-tagging"] = urlencode(metadata.tags)
     if rule.destination.account is not None:
         headers["x-amz-expected-bucket-owner"] = rule.destination.account

@@ -15,6 +15,7 @@ from rucket.ports.index import Table, preload
 from rucket.service.authorization.decision import decide
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.index_prefetch import read_index
+from rucket.state.regions.causality import known_tags
 from rucket.state.rows import find_object, object_row_key
 from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.user_metadata import PREFIX
@@ -94,7 +95,7 @@ def _render(
     text = ""
     if allows("GetObject"):
         text += f"<UserMetadata>{_fields(metadata)}</UserMetadata>"
-    if metadata.tags and allows("GetObjectTagging"):
+    if known_tags(metadata) and allows("GetObjectTagging"):
         text += f"<UserTags>{escape(urlencode(metadata.tags, quote_via=quote))}</UserTags>"
     return text
 

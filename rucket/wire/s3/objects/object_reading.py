@@ -22,6 +22,7 @@ from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.objects.part_lookup import find_part
 from rucket.service.data.reading import ByteSpan
 from rucket.service.s3.objects import modified_ms
+from rucket.state.regions.causality import known_tags
 from rucket.wire.http.headers import response_overrides
 from rucket.wire.http.timestamps import format_exact_iso8601, format_http_date, parse_http_date
 from rucket.wire.s3.objects.object_request import bucket_of, requested_part_number
@@ -210,7 +211,7 @@ def _state_headers(metadata: ObjectMetadata) -> Headers:
     if metadata.legal_hold or metadata.had_legal_hold:
         status = "ON" if metadata.legal_hold else "OFF"
         headers.append(("x-amz-object-lock-legal-hold", status))
-    if metadata.tags:
+    if metadata.tags and known_tags(metadata):
         headers.append(("x-amz-tagging-count", str(len(metadata.tags))))
     return headers
 

@@ -13,6 +13,7 @@ from rucket.model.errors import S3Error
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
+from rucket.state.regions.causality import known_tags
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import (
     OBJECT_DOCUMENT_SIZE_BYTES_MAX,
@@ -39,7 +40,7 @@ async def get_object_tagging(request: S3Request, context: ServiceContext) -> S3R
     metadata, _ = await context.index.resolve(
         accessible_version, request, context, "GetObjectTagging"
     )
-    tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
+    tags = tuple(Tag(key=key, value=value) for key, value in sorted(known_tags(metadata).items()))
     document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), _ROOT)
     return xml_response(document, _version_headers(metadata))
 

@@ -8,7 +8,16 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.regions.expiry import expire_history
-from rucket.model.buckets.configurations import POLICY
+from rucket.model.buckets.configurations import (
+    LIFECYCLE,
+    POLICY,
+    LifecycleExpiration,
+    LifecycleFilter,
+    LifecycleRule,
+    StoredLifecycle,
+    Tag,
+    encode_configuration,
+)
 from rucket.model.messages.conflict_messages import ErasureRequest
 from rucket.model.records import NULL_VERSION
 from rucket.policy.requester import ANONYMOUS
@@ -17,6 +26,7 @@ from rucket.service.geo.comparison.notes import record_purge
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
 from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.geo.requests.conflict_erasure import erase_page
+from rucket.service.s3.lifecycle_rules import expiration_of
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
 
@@ -320,3 +330,25 @@ async def test_a_restored_original_grants_no_access_through_old_tags(sites):
     await settle(*sites.all)
 
     assert [access_by_tags(each, eu.current()) for each in (eu, us)] == [[False, False]] * 2
+
+
+async def test_no_lifecycle_rule_matches_a_tag_that_may_have_been_withdrawn(sites):
+    (eu, us, _), original = await three_regions(sites)
+    await eu.change(original, tags={"class": "temp"})
+    await settle(*sites.all)
+    rule = LifecycleRule(
+        status="Enabled",
+        filter=LifecycleFilter(tag=Tag(key="class", value="temp")),
+        expiration=LifecycleExpiration(days=1),
+    )
+    document = encode_configuration(StoredLifecycle(rule=(rule,)))
+    bucket = structs.replace(eu.info, configurations={LIFECYCLE: document})
+    assert expiration_of(bucket, "key", eu.find(original)) is not None
+    await eu.enable_lock()
+    await eu.change(original, legal_hold=True)
+    await us.change(original, tags={"class": "keep"})
+    await us.put()
+
+    await settle(*sites.all)
+
+    assert expiration_of(bucket, "key", eu.find(original)) is None

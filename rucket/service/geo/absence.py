@@ -9,7 +9,7 @@ wait for them. `rucket.service.geo.membership.absences` describes the notes and 
 
 Tombstones stay, so an absent region cannot bring expired objects back. An expiration ranks directly
 after its version, so it loses to every write that the absent region has not sent. The majority of a
-``Global`` bucket still counts that region.
+``Global`` bucket no longer counts that region.
 """
 
 from __future__ import annotations
@@ -83,8 +83,8 @@ class AbsenceView(msgspec.Struct):
         expiring_count: The number of buckets with lifecycle rules whose home is this region.
         home_count: The number of buckets whose home is still in one of the regions.
         homes: The names of the first of those buckets.
-        blocked_count: The number of ``Global`` buckets that accept no writes, because the surviving
-            regions are no majority.
+        blocked_count: The number of ``Global`` buckets that accept no writes, because too few of
+            the surviving regions respond.
         moved_count: The number of homes that this request has moved.
         move_error: Why the remaining homes were not moved. Empty if the time was up.
         notified: The other surviving regions, in which the request takes effect too.
@@ -143,7 +143,7 @@ async def change_absence(context: ServiceContext, change: AbsenceChange) -> Abse
     view.notified = [peer.name for peer in survivors if peer.name not in view.unnotified]
     absences = context.index.read(lambda snapshot: find_absences(snapshot, names))
     view.away_since_ms = max(absences.values()) if len(absences) == len(names) else None
-    has_majority = len(view.notified) >= majority_of([*peers.values()])
+    has_majority = len(view.notified) >= majority_of(survivors)
     await _count_buckets(context, names, view, has_majority=has_majority)
     return view
 

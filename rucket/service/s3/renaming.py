@@ -22,7 +22,9 @@ from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo, ObjectMetadata
+    from collections.abc import Awaitable
+
+    from rucket.model.records import BucketInfo, ObjectMetadata, Record
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
@@ -50,13 +52,19 @@ may have succeeded.
 
 
 async def rename_object(
-    context: ServiceContext, lookup: RenameLookup, source_key: str, key: str, token: str
+    context: ServiceContext,
+    lookup: RenameLookup,
+    source_key: str,
+    key: str,
+    token: str,
+    commit: Callable[[RenameObject], Awaitable[Record]] | None = None,
 ) -> None:
     """Renames an object. Durable on return.
 
     Args:
         key: The new key.
         token: The request's idempotency token, or an empty string.
+        commit: Replaces the context's `commits` port.
 
     Raises:
         S3Error: Raised by `lookup`.
@@ -98,7 +106,7 @@ async def rename_object(
             etag=renamed.etag,
             owner_id=renamed.owner_id,
         )
-        outcome = committed_or_conflicted(await context.commits.commit(command))
+        outcome = committed_or_conflicted(await (commit or context.commits.commit)(command))
         if isinstance(outcome, Committed):
             return
     raise ConditionalRequestConflict

@@ -12,11 +12,16 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rucket.model.records import ObjectMetadata
 
 
 _REVISION_PREFIX: Final = "\0"
 """Neither a header nor an XML document can contain this character, so no client can send it."""
+
+GUARD: Final = _REVISION_PREFIX
+"""An `if_none_match` value that matches no object, and marks a condition as a guard."""
 
 
 def revision_of(metadata: ObjectMetadata) -> str:
@@ -39,6 +44,11 @@ def revision_of(metadata: ObjectMetadata) -> str:
 def revision_condition(metadata: ObjectMetadata) -> str:
     """Returns an `if_match` value that matches only this revision."""
     return _REVISION_PREFIX + revision_of(metadata)
+
+
+def is_guard(etags: Iterable[str]) -> bool:
+    """Returns whether a condition with these values comes from Rucket, and not from a client."""
+    return any(each.startswith(_REVISION_PREFIX) for each in etags)
 
 
 def is_revision_of(condition: str, metadata: ObjectMetadata) -> bool:

@@ -213,10 +213,7 @@ async def _commit_write(request: AcceptedRequest) -> Record:
     decisions, gate = _coordinator(request).decisions, gate_of(request.context)
     await gate.await_peers()
     if gate.is_closed():
-        raise RegionRejectedError(
-            f"region {request.context.settings.region} decides no conditional writes until it has "
-            "caught up. Run `rucket geo status` in that region"
-        )
+        return decisions.refusal_while_closed()
     return await decisions.respond(decode_message(request.body, ConditionalWrite))
 
 

@@ -30,13 +30,17 @@ async def set_rule(regions, actions):
     await regions.converge()
 
 
-async def cut_off(regions, name):
+async def await_opening(regions):
     indexes = [each.gateway_of_clients().index for each in regions.regions.values()]
     for _ in range(60):  # A new region that is still catching up declares no peer away.
         if not any(index.read(CLOSURE.exists) for index in indexes):
             break
         await regions.tasks.sleep(0.5)
     regions.links.late_rate = regions.streams.late_rate = 0.0
+
+
+async def cut_off(regions, name):
+    await await_opening(regions)
     regions.isolate(name)
 
 
@@ -167,7 +171,7 @@ def test_only_an_unavailable_peer_can_be_declared_away_and_the_declaration_can_b
     run_coordinated(story)
 
 
-def test_an_absence_does_not_give_a_global_bucket_a_majority():
+def test_a_global_bucket_needs_a_majority_of_the_regions_that_are_not_away():
     async def story(regions):
         await regions.create_bucket("state", "Global")
         await regions.do("eu", "PUT /_geo/buckets/state", '{"home_region": "us"}')
@@ -175,12 +179,13 @@ def test_an_absence_does_not_give_a_global_bucket_a_majority():
         await cut_off(regions, "eu")
         await regions.tasks.sleep(10)
 
-        await declare(regions, "ap")
+        assert (await declare(regions, "ap"))["blocked_count"] == 1
+        assert (await regions.send("eu", "PUT /state/plain", "eu")).status == 503
         view = await declare(regions)
 
-        assert (view["homes"], view["blocked_count"]) == ([], 1)
-        response = await regions.send("eu", "PUT /state/lock", "eu", {"if-none-match": "*"})
-        assert response.status == 503
+        assert (view["homes"], view["blocked_count"]) == ([], 0)
+        await regions.do("eu", "PUT /state/plain", "eu")
+        await regions.do("eu", "PUT /state/lock", "eu", {"if-none-match": "*"})
 
     run_coordinated(story)
 

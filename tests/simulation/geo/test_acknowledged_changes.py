@@ -9,6 +9,7 @@ import pytest
 
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites
 from tests.simulation.geo.coordinated import ALL_LINKS, NAMES, run_coordinated, texts
+from tests.simulation.geo.test_absence import await_opening
 
 if TYPE_CHECKING:
     from tests.simulation.geo.coordinated import CoordinatedRegions
@@ -173,26 +174,28 @@ def test_a_delayed_write_of_the_old_home_cannot_replace_the_winner(
     monkeypatch: pytest.MonkeyPatch, *, is_cut_off: bool
 ) -> None:
     """The old home has read the key, and stalls until the new home has acknowledged a write."""
-    commit = HomeRegionWrites._commit_and_confirm
+    commit = HomeRegionWrites._commit_and_deliver
 
     async def story(regions: CoordinatedRegions) -> None:
         has_read: Any = regions.tasks.promise()
         has_winner: Any = regions.tasks.promise()
 
-        async def delayed(self: HomeRegionWrites, command: Any) -> Any:
+        async def delayed(self: HomeRegionWrites, command: Any, **options: Any) -> Any:
             if self._context.settings.region == "eu":
                 has_read.set_result(None)
                 await has_winner
-            return await commit(self, command)
+            return await commit(self, command, **options)
 
         await regions.create_bucket("state", "Global")
         await regions.converge()
-        monkeypatch.setattr(HomeRegionWrites, "_commit_and_confirm", delayed)
+        await await_opening(regions)
+        monkeypatch.setattr(HomeRegionWrites, "_commit_and_deliver", delayed)
         old = regions.tasks.spawn(regions.send("eu", "PUT /state/lock", "eu", CREATE), "old home")
         await has_read
         if is_cut_off:
             regions.links.late_rate = regions.streams.late_rate = 0
             regions.isolate("eu")
+            await regions.do("us", "POST /_geo/away", '{"region": "eu"}')
         await regions.do("us", "PUT /_geo/buckets/state", '{"home_region": "us"}')
         await regions.do("us", "PUT /state/lock", "us", CREATE)
         regions.streams.cut = set(ALL_LINKS)

@@ -1,4 +1,4 @@
-"""Conditional writes to a Global bucket have exactly one winner across regions."""
+"""Conditional writes have exactly one winner across regions."""
 
 from __future__ import annotations
 
@@ -20,9 +20,11 @@ if TYPE_CHECKING:
 CREATE = {"if-none-match": "*"}
 
 
-async def prepare(regions: CoordinatedRegions, *, is_locked: bool = False) -> None:
+async def prepare(
+    regions: CoordinatedRegions, consistency: str = "Global", *, is_locked: bool = False
+) -> None:
     """Create the bucket ``state`` in all regions, and stall replication."""
-    await regions.create_bucket("state", "Global", is_locked=is_locked)
+    await regions.create_bucket("state", consistency, is_locked=is_locked)
     await regions.converge()
     regions.stall_replication()
 
@@ -46,12 +48,14 @@ async def write(
     return await regions.send(region, *complete, condition)
 
 
-@pytest.mark.parametrize("is_locked", [False, True])
-def test_one_of_three_racing_regions_wins(*, is_locked: bool) -> None:
+@pytest.mark.parametrize(
+    ("consistency", "is_locked"), [("Regional", False), ("Global", False), ("Global", True)]
+)
+def test_one_of_three_racing_regions_wins(consistency: str, *, is_locked: bool) -> None:
     """This holds for each kind of write and condition, and the winner's data is kept."""
 
     async def story(regions: CoordinatedRegions) -> None:
-        await prepare(regions, is_locked=is_locked)
+        await prepare(regions, consistency, is_locked=is_locked)
         for name in NAMES:
             await regions.do(name, f"PUT /state/source-{name}", name)
         winners = {}
@@ -113,24 +117,22 @@ def test_an_isolated_region_never_wins(isolated: str, expected: list[int]) -> No
     run_coordinated(story)
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_a_move_of_the_home_region_elects_no_second_winner(seed: int) -> None:
-    """The old and the new home cannot reach each other, and both reach the third region."""
+@pytest.mark.parametrize(("seed", "consistency"), [(0, "Regional"), (1, "Regional"), (2, "Global")])
+def test_a_move_of_the_home_region_elects_no_second_winner(seed: int, consistency: str) -> None:
+    """All regions keep racing while the home moves."""
 
     async def story(regions: CoordinatedRegions) -> None:
-        await prepare(regions)
-        regions.links.cut = {("eu", "us"), ("us", "eu")}
-
-        async def move_and_write() -> HttpResponse:
-            await regions.send("us", "PUT /_geo/buckets/state", '{"home_region": "us"}')
-            return await write(regions, "us", "put", "lock", CREATE)
-
-        statuses = await regions.at_once(
-            write(regions, "eu", "put", "lock", CREATE), move_and_write()
-        )
-        assert statuses.count(200) <= 1
-        assert (await write(regions, "eu", "put", "next", CREATE)).status == 503
-        assert (await write(regions, "us", "put", "next", CREATE)).status == 200
+        await prepare(regions, consistency)
+        move = regions.do("us", "PUT /_geo/buckets/state", '{"home_region": "us"}')
+        moving = regions.tasks.spawn(move, "move")
+        for key in map(str, range(4)):
+            statuses = await regions.at_once(
+                *(write(regions, name, "put", key, CREATE) for name in NAMES)
+            )
+            assert statuses.count(200) <= 1
+        await moving
+        assert (await write(regions, "eu", "put", "next", CREATE)).status == 200
+        assert (await write(regions, "us", "put", "next", CREATE)).status == 412
 
     run_coordinated(story, seed)
 
@@ -158,11 +160,12 @@ def test_lost_and_late_messages_elect_no_second_winner(seed: int) -> None:
     run_coordinated(story, seed)
 
 
-def test_a_conditional_completion_can_be_repeated() -> None:
+@pytest.mark.parametrize("consistency", ["Regional", "Global"])
+def test_a_conditional_completion_can_be_repeated(consistency: str) -> None:
     """A rejected completion keeps its upload, and a successful one responds the same way again."""
 
     async def story(regions: CoordinatedRegions) -> None:
-        await prepare(regions)
+        await prepare(regions, consistency)
         await regions.do("eu", "PUT /state/key", "taken")
         complete = await regions.begin_upload("us", "/state/key", "parts")
         assert (await regions.send("us", *complete, CREATE)).status == 412
@@ -178,11 +181,12 @@ def test_a_conditional_completion_can_be_repeated() -> None:
     run_coordinated(story)
 
 
-def test_a_rename_onto_a_free_key_has_one_winner() -> None:
+@pytest.mark.parametrize("consistency", ["Regional", "Global"])
+def test_a_rename_onto_a_free_key_has_one_winner(consistency: str) -> None:
     """The condition of a rename is evaluated in the home region as well."""
 
     async def story(regions: CoordinatedRegions) -> None:
-        await prepare(regions)
+        await prepare(regions, consistency)
         for name in NAMES:
             await regions.do(name, f"PUT /state/{name}", name)
         statuses = await regions.at_once(
@@ -200,11 +204,12 @@ def test_a_rename_onto_a_free_key_has_one_winner() -> None:
     run_coordinated(story)
 
 
-def test_a_regional_bucket_evaluates_conditions_in_each_region() -> None:
+def test_a_bucket_that_opts_out_evaluates_conditions_in_each_region() -> None:
     """Regions that cannot reach each other all succeed, as the manual says."""
 
     async def story(regions: CoordinatedRegions) -> None:
         await regions.create_bucket("state", "Regional")
+        await regions.do("eu", "PUT /_geo/buckets/state", '{"conditional_writes": "PerRegion"}')
         await regions.converge()
         regions.stall_replication()
         regions.links.cut = set(ALL_LINKS)

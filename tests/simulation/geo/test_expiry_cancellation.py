@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.geo.coordinated import run_coordinated, texts
+from tests.simulation.geo.test_absence import await_opening
 
 RULE = (
     "<LifecycleConfiguration><Rule><ID>temporary</ID><Status>Enabled</Status>"
@@ -106,13 +107,36 @@ def test_removing_a_marker_uncovers_no_version_that_has_expired():
     run_coordinated(story)
 
 
-def test_a_region_that_is_cut_off_still_removes_markers():
+@pytest.mark.parametrize("method", ["DELETE", "PUT"], ids=["marker", "version"])
+def test_uncovering_a_version_needs_the_home_region_until_it_is_away(method):
     async def story(regions):
-        *_, marker = await prepare_versions(regions)
+        await await_opening(regions)
+        oldest, _, newest = await prepare_versions(regions, method)
         regions.isolate("us")
 
-        await regions.do("us", f"DELETE {marker}")
+        await regions.do("us", f"DELETE {oldest}")
+        for _ in range(2):
+            response = await regions.send("us", f"DELETE {newest}")
+            assert response.status == 503
+            assert "rucket geo away eu" in response.body.decode()
 
+        await regions.do("us", "POST /_geo/away", '{"region": ["ap", "eu"]}')
+        await regions.do("us", f"DELETE {newest}")
         await regions.do("us", "GET /bucket/key")
+
+    run_coordinated(story)
+
+
+def test_tags_that_would_stop_a_due_expiration_need_the_home_region():
+    async def story(regions):
+        await regions.do("eu", "PUT /bucket")
+        rule = RULE.replace("<Days>1000</Days>", "<Date>2001-01-01T00:00:00Z</Date>")
+        await regions.do("eu", "PUT /bucket?lifecycle=", rule)
+        await regions.converge()
+        regions.isolate("us")
+        await regions.do("us", "PUT /bucket/key", "data", {"x-amz-tagging": "keep=no"})
+
+        assert (await regions.send("us", "PUT /bucket/key?tagging=", KEEP)).status == 503
+        await regions.do("us", "PUT /bucket/key?tagging=", KEEP.replace("yes", "no"))
 
     run_coordinated(story)

@@ -45,7 +45,9 @@ def pieces(monkeypatch):
     receivers, send_piece = [], Way.send_piece
 
     async def record(way, *arguments):
-        receivers.append(way.name)
+        # A periodic comparison between ap and us can copy a version that only one of them has yet.
+        if "eu" in (way._source, way.name):
+            receivers.append(way.name)
         await send_piece(way, *arguments)
 
     monkeypatch.setattr(Way, "send_piece", record)

@@ -1,39 +1,27 @@
 """Handles commits that require the gateway process to consult other regions first.
 
-- In the home region, a conditional write to a Global bucket goes to `HomeRegionWrites`.
-- In any other region, the write is sent to the home region, and the result is pulled back.
+- In the home region, a conditional write goes to `HomeRegionWrites`.
+- In any other region, a conditional write goes to `DelegatedWrites`.
 - A deletion of an object that is missing here leaves a tombstone. If a tombstone is not enough,
   and the object may have been visible in another region, the object is fetched first.
-
-The region that receives a request authorizes it, verifies and encrypts the body, and builds the
-command. Only the command and the data are sent. The home region therefore does not need to have the
-source of a copy or the parts of a multipart upload.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, override
 
 import msgspec
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
-    CommitUnknownError,
-    OperatingError,
-    RegionRejectedError,
-    RegionUnreachableError,
     ServiceUnavailable,
 )
+from rucket.model.feature_versions import HOME_DECISIONS_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.identifiers.commit_ids import is_unreplicated_id
-from rucket.model.messages.key_messages import ConditionalWrite, ObjectRef
-from rucket.model.messages.region_messages import SentVersion
-from rucket.model.records import Content, VersionName
 from rucket.ports.commits import Commits
-from rucket.service.commits import new_commit_id
 from rucket.service.geo.key_state import possible_alias
-from rucket.service.geo.moves.move_order import require_replacements
+from rucket.service.geo.requests.delegated_writes import DelegatedWrites
 from rucket.service.geo.requests.expiry_cancellation import (
     confirm_deletion_at_home,
     confirm_tags_at_home,
@@ -44,29 +32,23 @@ from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.object_fetches import ObjectFetches
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.requests.setting_changes import SettingChanges, changes_setting
-from rucket.service.geo.sending.delivery import TIMEOUT_S
-from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
-from rucket.service.geo.sending.piece_sending import send_pieces
+from rucket.service.geo.requests.winner_delivery import WinnerDelivery
 from rucket.service.geo.serving.gate import gate_of
-from rucket.service.notifications.origins import EVENT_ORIGIN
-from rucket.service.s3.ingest import discard
-from rucket.state.changes import RemovalChange
+from rucket.service.region_support import regions_behind
 from rucket.state.commands import (
-    AbortMultipartUpload,
     ChangeObject,
-    CompleteMultipartUpload,
     DeleteBucket,
     DeleteCondition,
     DeleteObject,
     PutObject,
     RenameObject,
     WriteCondition,
-    encode_command,
 )
-from rucket.state.outcomes import Committed, Conflicted, Rejected, decode_outcome
+from rucket.state.outcomes import Rejected
 from rucket.state.rows import find_bucket
 from rucket.state.versions.blind_deletions import is_unconditional_removal
-from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.home_leases import NOT_HOME
+from rucket.state.versions.revisions import is_guard
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -75,12 +57,6 @@ if TYPE_CHECKING:
     from rucket.service.context import GatewayContext, ServiceContext
     from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.service.geo.sending.peers import Peer
-
-_DECISION_TIMEOUT_S: Final = 45.0
-"""How long to wait for the home region's decision.
-
-The value exceeds the sum of that region's timeouts for reading, replicating and confirming a write.
-"""
 
 _MS_PER_S: Final = 1000
 _NO_WRITE_CONDITION: Final = WriteCondition()
@@ -112,7 +88,9 @@ class RegionCoordinator(Commits):
         self.outgoing = outgoing
         self.keys = KeySync(context, outgoing, peers)
         self.fetches = ObjectFetches(context, self.keys)
-        self.decisions = HomeRegionWrites(context, self.keys)
+        delivery = WinnerDelivery(context, outgoing, self.keys)
+        self.decisions = HomeRegionWrites(context, self.keys, delivery)
+        self._delegated = DelegatedWrites(context, outgoing, self.keys, delivery)
         self.dependencies = GrantDependencies(context, peers)
         self._settings = SettingChanges(context, outgoing, peers, self.dependencies)
 
@@ -128,7 +106,14 @@ class RegionCoordinator(Commits):
             if changes_setting(command):
                 return await self._settings.commit(command)
             return await context.commits.commit(command)
-        is_conditional = _is_conditional(command)
+        return await self._commit_to_key(command, has_client_condition=not _is_guard(command))
+
+    async def commit_conditional(self, command: RenameObject) -> Record:
+        """Commits a rename whose client has stated conditions, which the command does not show."""
+        return await self._commit_to_key(command, has_client_condition=True)
+
+    async def _commit_to_key(self, command: KeyCommand, *, has_client_condition: bool) -> Record:
+        context, is_conditional = self._context, _is_conditional(command)
         if not is_conditional and not isinstance(command, DeleteObject):
             return await context.commits.commit(command)
         name = command.bucket_name
@@ -140,14 +125,41 @@ class RegionCoordinator(Commits):
             if version is None:
                 return _UNKNOWN_IMPORT
             command = msgspec.structs.replace(command, version=version)
-        if is_conditional and placement_of(bucket).consistency == "Global":
-            home = self.keys.peers.get(home_of(context.settings, bucket))
-            if home is None:
-                return await self.decisions.commit(command)
-            return await self._delegate(home, bucket, command)
+        if is_conditional and self._needs_home(bucket, has_client_condition=has_client_condition):
+            return await self._commit_at_home(bucket, command)
         if isinstance(command, DeleteObject):
             return await self._delete(bucket, command)
         return await context.commits.commit(command)
+
+    def _needs_home(self, bucket: BucketInfo, *, has_client_condition: bool) -> bool:
+        placement, context = placement_of(bucket), self._context
+        if placement.conditional_writes == "PerRegion" or not self.keys.peers:
+            return False
+        if placement.consistency == "Global":
+            return True
+        if not has_client_condition or not self.fetches.has_joined_peers():
+            return False
+        # A home of the previous release decides the writes of other regions only in Global buckets.
+        homes = [home_of(context.settings, bucket)]
+        return not context.index.read(
+            lambda snapshot: regions_behind(snapshot, homes, HOME_DECISIONS_VERSION)
+        )
+
+    async def _commit_at_home(self, bucket: BucketInfo, command: KeyCommand) -> Record:
+        """Commits a conditional write, and follows the home if the attempt reveals a move."""
+        context, tried = self._context, set[str]()
+        while (name := home_of(context.settings, bucket)) not in tried:
+            tried.add(name)
+            if (home := self.keys.peers.get(name)) is None:
+                outcome = await self.decisions.commit(command)
+            else:
+                outcome = await self._delegated.commit(home, bucket, command)
+            if outcome != NOT_HOME:
+                return outcome
+            found = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+            if found is not None and found.bucket_id == bucket.bucket_id:
+                bucket = found
+        return NOT_HOME
 
     async def _delete(self, bucket: BucketInfo, command: DeleteObject) -> Record:
         needs_object = await self._needs_object(bucket, command)
@@ -181,100 +193,6 @@ class RegionCoordinator(Commits):
     async def ready(self) -> bool:
         return await self._context.commits.ready()
 
-    async def _delegate(self, home: Peer, bucket: BucketInfo, command: KeyCommand) -> Record:
-        """Commit a command in the home region, and return once its effect is visible here."""
-        try:
-            await self.keys.pull(home, bucket.name, [])
-        except OperatingError:
-            return _unreachable(home)
-        try:
-            write = await self._prepare(home, bucket, command)
-        except FileNotFoundError:
-            return Conflicted()  # The source of a copy, or a part, was replaced in the meantime.
-        except RegionRejectedError, RegionUnreachableError:
-            return _unreachable(home)
-        write = msgspec.structs.replace(write, origin=EVENT_ORIGIN.get())
-        # From here on the write may have happened, so no error may claim otherwise.
-        try:
-            decision = await home.call(
-                home.decisions, _DECISION_TIMEOUT_S, home.region.commit_write, write
-            )
-            outcome = decode_outcome(decision.outcome)
-            if isinstance(outcome, Committed):
-                await self._adopt(home, bucket, command, outcome)
-                return outcome
-        except OperatingError as error:
-            raise CommitUnknownError(
-                f"it is unknown whether region {home.name} committed the conditional write: {error}"
-            ) from error
-        with suppress(OperatingError):  # The loser usually reads the winner's version next.
-            await self.keys.pull(home, bucket.name, refs_of(command))
-        return outcome
-
-    async def _prepare(
-        self, home: Peer, bucket: BucketInfo, command: KeyCommand
-    ) -> ConditionalWrite:
-        """Build the message that forwards a command. Data that does not fit is transferred
-        separately.
-        """
-        if isinstance(command, DeleteObject) and command.move is not None:
-            await self._deliver_replacement(home, bucket, command)
-        if not isinstance(command, PutObject | CompleteMultipartUpload):
-            return ConditionalWrite(bucket.owner_id, encode_command(command))
-        content, outgoing = command.content, self.outgoing
-        # The version ID makes the name of the transfer unique.
-        metadata = msgspec.structs.replace(command.metadata, version_id=command.commit_id)
-        sent = outgoing.with_key(
-            SentVersion(0, command.key, metadata, is_compressed=content.is_compressed)
-        )
-        if isinstance(command, PutObject) and size_of(content) <= SMALL_SIZE_BYTES_MAX:
-            data = await self._context.tasks.run_blocking(outgoing.read, content, metadata)
-            sent = msgspec.structs.replace(sent, data=data)
-        else:
-            upload_id = await send_pieces(home.messages, outgoing, home.region, metadata, content)
-            sent = msgspec.structs.replace(sent, upload_id=upload_id)
-        command = msgspec.structs.replace(command, content=Content())
-        if isinstance(command, CompleteMultipartUpload):
-            command = msgspec.structs.replace(command, parts=())
-        return ConditionalWrite(bucket.owner_id, encode_command(command), sent)
-
-    async def _deliver_replacement(
-        self, home: Peer, bucket: BucketInfo, command: DeleteObject
-    ) -> None:
-        """Ensures that the home region has a moved object before it deletes the source."""
-        region, index = self._context.settings.region, self._context.index
-        deletion = RemovalChange(bucket.bucket_id, bucket.name, command.key, move=command.move)
-        delivery = require_replacements(
-            region, index, self.outgoing, home, [deletion], is_decider=True
-        )
-        try:
-            await home.messages.within(TIMEOUT_S, delivery)
-        except TimeoutError as error:
-            raise RegionUnreachableError(
-                f"region {home.name} did not store a moved object in time"
-            ) from error
-
-    async def _adopt(
-        self, home: Peer, bucket: BucketInfo, command: KeyCommand, outcome: Committed
-    ) -> None:
-        """Fetch a committed write from the home region, and release the data staged for it
-        locally.
-        """
-        context, refs = self._context, refs_of(command)
-        if isinstance(command, PutObject | CompleteMultipartUpload):
-            name = VersionName(outcome.hlc, outcome.version_id)
-            has_arrived = await context.index.look_up(
-                find_version, bucket.bucket_id, command.key, name
-            )
-            refs = [] if has_arrived else [*refs, ObjectRef(command.key, name)]
-        if refs:
-            await self.keys.pull(home, bucket.name, refs, waits_for_large=True)
-        if isinstance(command, CompleteMultipartUpload):
-            upload_ref = bucket.bucket_id, command.key, command.upload_id
-            await context.commits.commit(AbortMultipartUpload(new_commit_id(context), *upload_ref))
-        elif isinstance(command, PutObject) and not command.shares_blobs:
-            await discard(context, command.content)  # No command of this region references them.
-
 
 def coordinator_of(context: ServiceContext) -> RegionCoordinator | None:
     """Return a gateway's coordinator, or None if the gateway does not consult other regions."""
@@ -307,9 +225,15 @@ def _is_conditional(command: KeyCommand) -> bool:
     return command.condition != _NO_WRITE_CONDITION and not is_replica
 
 
-def _unreachable(home: Peer) -> Rejected:
-    return Rejected(
-        ServiceUnavailable.code,
-        f"Conditional writes to this bucket require its home region, {home.name}, which is "
-        "unavailable. Nothing was written. Try again later.",
-    )
+def _is_guard(command: KeyCommand) -> bool:
+    """Returns whether a condition only protects a request against concurrent local changes.
+
+    The client has stated no condition, so the request must work without the home region.
+    """
+    if isinstance(command, RenameObject):
+        return True  # See `commit_conditional`.
+    if isinstance(command, DeleteObject):
+        return is_guard([command.condition.if_match or ""])
+    if isinstance(command, PutObject) and command.is_copy and command.metadata.version_id:
+        return True  # A rewrite keeps the metadata of its source.
+    return is_guard([*command.condition.if_match, *command.condition.if_none_match])

@@ -1,5 +1,8 @@
 """Acknowledges writes to ``Global`` buckets only after a majority of the regions has them.
 
+Regions that are declared away do not count. The home region delivers conditional writes itself
+(`rucket.service.geo.requests.winner_delivery`).
+
 Object Lock changes from bucket replication likewise wait for the bucket's home region, which is the
 only region that permanently deletes versions. Clients' lock changes are forwarded there instead.
 
@@ -20,6 +23,7 @@ from rucket.model.messages.region_messages import Result
 from rucket.service.geo.key_state import state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.permissions.grant_order import order_of_global_write
+from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.delivery import MERGED, deliver
 from rucket.service.geo.sending.peers import Peer, majority_of, reach_quorum
@@ -83,7 +87,7 @@ class GlobalWrites:
         if not name or (isinstance(command, MergeVersion) and command.imported is None):
             return
         bucket = self._index.read(lambda snapshot: find_bucket(snapshot, name))
-        if bucket is None:
+        if bucket is None or getattr(command, "home_lease", None) is not None:
             return
         home_region = home_of(self._settings, bucket)
         is_global = placement_of(bucket).consistency == "Global"
@@ -100,9 +104,16 @@ class GlobalWrites:
             raise CommitUnknownError(
                 f"the home region {home_region} has not confirmed this Object Lock change"
             )
-        majority = majority_of(self._peers)
-        if is_global and not await self._deliver_to_quorum(self._peers, majority, write, MERGED):
+        with self._index.snapshot() as snapshot:
+            peers = [e for e in self._peers if not AWAY.exists(snapshot, STREAM_PREFIX + e.name)]
+        majority = majority_of(peers)
+        if is_global and not await self._deliver_to_quorum(peers, majority, write, MERGED):
             raise CommitUnknownError("too few regions are reachable to form a majority")
+
+    async def deliver(self, peer: Peer, bucket: BucketInfo, changes: Sequence[Change]) -> bool:
+        """Returns whether one region has stored changes, however long their transfer takes."""
+        write = _Write(bucket, changes, await self._encode(changes))
+        return await self._deliver(write, MERGED, peer)
 
     def _with_order(self, encoded: OutgoingBatch, hlc: int) -> OutgoingBatch:
         if not encoded.batch.buckets:

@@ -190,11 +190,19 @@ class KeySync:
         return reply
 
     async def pull_if_responsive(
-        self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]
+        self,
+        peer: Peer,
+        bucket_name: str,
+        refs: Sequence[ObjectRef],
+        *,
+        timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> KeyReply:
         """Like `pull`, for a few objects and a request that can do without an unresponsive peer.
 
         The pull does not wait for the data of a version if a newer version is already here.
+
+        Args:
+            timeout_s: How long to wait for changes that are in transit.
 
         Raises:
             StillReplicatingError: the peer responds, but its changes could not be merged in time.
@@ -216,7 +224,7 @@ class KeySync:
             return reply
 
         try:
-            terms = _PullTerms(read, RESPONSE_TIMEOUT_S, skips_superseded=True)
+            terms = _PullTerms(read, timeout_s, skips_superseded=True)
             return await self._pull(peer, bucket_name, refs, terms)
         except OperatingError as error:
             if has_responded:
@@ -283,14 +291,20 @@ class KeySync:
         links = links_of(changes)
         await require_replacements(region, index, self._outgoing, peer, links, is_scan=True)
 
-    async def confirm(self, peer: Peer, bucket_name: str, changes: Sequence[Change]) -> KeyReply:
-        """Ask whether `peer` has these changes, and which region is the bucket's home."""
+    async def offer(
+        self, peer: Peer, bucket_name: str, changes: Sequence[Change]
+    ) -> tuple[KeyReply, bool]:
+        """Sends changes with their small bodies, and asks which region is the bucket's home.
+
+        Returns the reply, and whether the request carried all changes.
+        """
         region, index = self._context.settings.region, self._context.index
         await require_replacements(region, index, self._outgoing, peer, changes)
-        encoded = await self._encode(changes)
+        encoded = await self._encode(changes, with_data=True)
         encoded.check_complete()
         request = KeyRequest(encoded.batch, bucket_name, ())
-        return await peer.call(peer.messages, PULL_TIMEOUT_S, peer.region.read_keys, request)
+        reply = await peer.call(peer.messages, TIMEOUT_S, peer.region.read_keys, request)
+        return reply, len(set(encoded.sources)) == len(changes)
 
     async def respond(self, request: KeyRequest) -> KeyReply:
         """Respond to a pull or a confirmation request from another region."""

@@ -9,9 +9,8 @@
                              push the versions ──> the home region decides ──> pull the result
     part of an upload        the region that created the upload (`upload_routing`)
     list of uploads          this region and all responsive regions (`merged_uploads`)
-    change in place          this region, after it has fetched the newest version from the
-                             reachable regions. This includes a copy onto the same key.
-    other copies             this region, after it has fetched an object that is missing here
+    change in place, copy,   this region, after it has fetched the newest version from the
+    move, rename             reachable regions, or a named version that is missing here
 
 Conditional writes are routed when they are committed (`rucket.service.geo.requests.coordination`).
 """
@@ -35,6 +34,7 @@ from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.names import check_object_key
 from rucket.model.objects.imports import IMPORT
 from rucket.ports.asgi import IS_FORWARDED
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, is_read_here_first, placement_of
@@ -77,6 +77,8 @@ _COPIES: Final = frozenset({"CopyObject", "UploadPartCopy"})
 _CHANGES: Final = frozenset(
     {"PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl", "PutObjectMetadata", *_LOCK_CHANGES}
 )
+_TRANSFERS: Final = frozenset({"CloneObject", "MoveObject"})
+_NEWEST_VERSION_OPERATIONS: Final = _CHANGES | _COPIES | _TRANSFERS | {"RenameObject"}
 
 
 async def execute_in_responsible_region(
@@ -103,26 +105,21 @@ async def execute_in_responsible_region(
                 )
             return await _execute_in_home_region(exchange, request, context, route, bucket)
     coordinator = coordinator_of(context)
-    if coordinator is not None and (needed := await _needed_object(request, context, route)):
-        bucket, ref = _find_bucket(context, needed[0]), needed[1]
-        if bucket is not None:
-            # The region that forwards a lock change has already sent the newest version.
-            is_prepared = not may_forward and route.name in _LOCK_CHANGES
-            if _is_in_place(request, route, bucket, ref) and not is_prepared:
-                is_here = await coordinator.fetches.fetch_newest(bucket, ref)
-            else:
-                is_here = await coordinator.fetches.fetch_if_missing(bucket, ref)
-            if not is_here:
+    if coordinator is not None and (needed := await _needed_objects(request, context, route)):
+        fetches = coordinator.fetches
+        # The region that forwards a lock change has already sent the newest version.
+        is_prepared = not may_forward and route.name in _LOCK_CHANGES
+        needs_newest = route.name in _NEWEST_VERSION_OPERATIONS and not is_prepared
+        fetch = fetches.fetch_newest if needs_newest else fetches.fetch_if_missing
+
+        async def require(place: tuple[str, ObjectRef]) -> None:
+            found = _find_bucket(context, place[0])
+            if found is not None and not await fetch(found, place[1]):
                 raise _in_transit_error()
-            request = await with_resolved_version(request, context)
+
+        await for_each_concurrently(context.tasks, needed, require, len(needed))
+        request = await with_resolved_version(request, context)
     return await route.run(request, context)
-
-
-def _is_in_place(request: S3Request, route: Route, bucket: BucketInfo, ref: ObjectRef) -> bool:
-    """Returns whether a request changes the object that it depends on."""
-    if route.name in _COPIES:
-        return (bucket.name, ref.key) == (request.bucket, request.key)
-    return route.name in _CHANGES
 
 
 def _in_transit_error() -> ServiceUnavailable:
@@ -140,23 +137,32 @@ def _requested_object(request: S3Request) -> ObjectRef:
     return ObjectRef(request.key or "", requested_version(request))
 
 
-async def _needed_object(
+async def _needed_objects(
     request: S3Request, context: ServiceContext, route: Route
-) -> tuple[str, ObjectRef] | None:
-    """Returns the bucket name and the existing object that a write depends on, if there is one."""
-    if route.name in _COPIES:
-        return await copy_source_of(request, context)
+) -> list[tuple[str, ObjectRef]]:
+    """Returns the existing objects that a write depends on, each with the name of its bucket."""
+    bucket_name = request.bucket or ""
+    if route.name in _COPIES or route.name in _TRANSFERS:
+        if (source := await copy_source_of(request, context)) is None:
+            return []
+        if route.name in _TRANSFERS:  # These operations promise not to replace an object.
+            return [source, (bucket_name, ObjectRef(request.key or ""))]
+        return [source]
     with suppress(S3Error):  # The operation reports invalid requests.
         if (
             route.name in _CHANGES
             or route.name == "RestoreObject"
             or _is_alias(request, context, route)
         ):
-            return request.bucket or "", _requested_object(request)
+            return [(bucket_name, _requested_object(request))]
         if route.name == "RenameObject":
-            source = parse_copy_source(request.headers.get("x-amz-rename-source", ""))
-            return request.bucket or "", ObjectRef(source.key)
-    return None
+            keys: list[str] = [
+                parse_copy_source(request.headers.get("x-amz-rename-source", "")).key
+            ]
+            if any(name.startswith("if-") for name in request.headers):
+                keys.append(request.key or "")
+            return [(bucket_name, ObjectRef(key)) for key in keys]
+    return []
 
 
 def _is_alias(request: S3Request, context: ServiceContext, route: Route) -> bool:

@@ -77,7 +77,9 @@ def regions_of_upload(request: S3Request, context: ServiceContext, route: Route)
         if may_be_local and bucket and find_upload(snapshot, bucket.bucket_id, key, upload_id):
             return []
     regions = list(context.peer_regions) if creator is None else [creator]
-    if route.name == _COMPLETE and bucket and placement_of(bucket).consistency == "Global":
+    is_conditional = "if-match" in request.headers or "if-none-match" in request.headers
+    is_at_home = bucket is not None and placement_of(bucket).conditional_writes == "Home"
+    if route.name == _COMPLETE and bucket and is_conditional and is_at_home:
         # The home region records a conditional completion, and responds if it is repeated.
         regions.append(home_of(context.settings, bucket))
     return [name for name in dict.fromkeys(regions) if name != local_region]

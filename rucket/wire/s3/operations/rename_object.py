@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import InvalidArgument, InvalidRequest, PreconditionFailed
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
+from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.renaming import RenameTargets
 from rucket.service.s3.renaming import rename_object as rename
@@ -21,6 +22,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.protocol.preconditions import (
     RENAME_SOURCE,
+    Preconditions,
     Verdict,
     parse_preconditions,
 )
@@ -32,11 +34,11 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
-    from rucket.wire.s3.protocol.preconditions import Preconditions
 
 _SOURCE = "x-amz-rename-source"
 _TOKEN = "x-amz-client-token"  # noqa: S105 - an idempotency token, not a secret
 _TOKEN_LENGTH_MAX = 64
+_UNCONDITIONAL = Preconditions(), Preconditions()
 
 
 async def rename_object(request: S3Request, context: ServiceContext) -> S3Response:
@@ -65,7 +67,10 @@ async def rename_object(request: S3Request, context: ServiceContext) -> S3Respon
         _check(target_conditions, target)
         return RenameTargets(bucket, source, target)
 
-    await rename(context, plan_rename, source_key, key, token)
+    coordinator, commit = coordinator_of(context), None
+    if coordinator is not None and (source_conditions, target_conditions) != _UNCONDITIONAL:
+        commit = coordinator.commit_conditional
+    await rename(context, plan_rename, source_key, key, token, commit)
     return S3Response()
 
 

@@ -9,7 +9,9 @@ from typing import Final
 
 BOUND_GRANTS_VERSION: Final = 10  # Every grant is bound to an ID, and IDs count for no size limit.
 DECLARED_ACCESS_VERSION: Final = 10  # Applied declarations are recorded, and can limit requests.
+DELETION_ORDER_VERSION: Final = 10  # A deletion names its copies, and can keep its data.
 ENCRYPTED_COPIES_VERSION: Final = 10  # A part copy can encrypt an unencrypted upload.
+GRANT_INDEX_VERSION: Final = 10  # Pending grants have an index.
 HOME_DECISIONS_VERSION: Final = 10  # The home decides conditional writes unless a bucket opts out.
 WRAPPED_BACKUP_KEYS_VERSION: Final = 10  # The sealing keys of earlier backups are encrypted.
 SHARED_SETTINGS_VERSION: Final = 10  # The index records the settings that nodes must share.

@@ -193,13 +193,13 @@ NULL_VERSION = VersionName(0, b"")
 
 
 class Move(Record, frozen=True):
-    """Links the deletion of a moved or renamed object to the version that replaces the object.
+    """Links the deletion of a moved, renamed or copied object to the version that replaces it.
 
     Attributes:
-        source: the version that was moved.
+        source: the version that was moved or copied.
         bucket_name, key, version: the replacement.
         shares_data: whether the replacement has the same stored bytes as the source.
-        earlier: in a tombstone, the earlier moves from the same key, newest first.
+        earlier: the earlier moves and copies from the same key, newest first.
     """
 
     source: VersionName
@@ -208,6 +208,14 @@ class Move(Record, frozen=True):
     version: VersionName
     shares_data: bool = True
     earlier: tuple[Move, ...] = ()
+
+
+class CopiedVersion(Record, frozen=True):
+    """The source of a server-side copy (`rucket.state.versions.copies`)."""
+
+    bucket_name: str
+    key: str
+    version: VersionName
 
 
 class ObjectMetadata(Record, frozen=True):
@@ -225,7 +233,8 @@ class ObjectMetadata(Record, frozen=True):
 
     `arrived_hlc` is the time at which this region stored the version under its key, if that is
     later than `hlc`, and 0 otherwise. Renames, imports and replication set it. It is local to
-    each region. `move` is set only for the delete marker that a move left at its source.
+    each region. In a delete marker, `move` names the versions that must reach a region first. In an
+    object, it lists the copies that this region has created (`rucket.state.versions.copies`).
     """
 
     version_id: bytes
@@ -394,7 +403,8 @@ class MultipartUpload(Record, frozen=True):
 class Part(Record, frozen=True):
     """An uploaded part, whose content is the row's attachment.
 
-    `stream_id` has the same meaning as in `PartSummary`.
+    `stream_id` has the same meaning as in `PartSummary`. `copied_from` is set by UploadPartCopy,
+    and is stored from cluster version 10.
     """
 
     hlc: int
@@ -403,6 +413,7 @@ class Part(Record, frozen=True):
     checksum: Checksum | None = None
     version_id: bytes = b""
     stream_id: bytes = b""
+    copied_from: CopiedVersion | None = None
 
 
 class CompletedUpload(Record, frozen=True):
@@ -580,7 +591,7 @@ class Tombstone(Record, frozen=True):
         noted_hlc: the time at which this region learned of the deletion.
         owner_id: the bucket's owner. The tombstone does not apply to another owner's bucket of the
             same name. An empty value matches any owner.
-        move: set if the version was moved or renamed.
+        move: set if the version was moved, renamed or copied.
         last_changes: set if the tags or the ACL had been changed. Requires cluster version 9.
     """
 

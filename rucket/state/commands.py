@@ -36,6 +36,7 @@ from rucket.model.records import (
     BucketNumber,
     BucketState,
     Content,
+    CopiedVersion,
     Extent,
     Hlc,
     Id,
@@ -187,6 +188,8 @@ class PutObject(Record, frozen=True, tag=3):
 
     `moved_from` is the former name of a moved object that keeps its stored bytes
     (`rucket.state.versions.moves`). The field requires cluster version 7.
+
+    `copied_from` is the source of a copy. It is ignored below cluster version 10.
     """
 
     commit_id: Id
@@ -204,6 +207,7 @@ class PutObject(Record, frozen=True, tag=3):
     authorization_epoch: int = 0
     moved_from: tuple[str, VersionName] | None = None
     home_lease: HomeLease | None = None
+    copied_from: CopiedVersion | None = None
 
 
 class DeleteObject(Record, frozen=True, tag=4):
@@ -632,6 +636,8 @@ class MergeVersion(Record, frozen=True, tag=26):
 
     `imported` is set if the version comes from an import. The upload then belongs to the version's
     own bucket and key. It requires cluster version 6 (`rucket.state.rules.import_rules`).
+
+    `overtakes` applies to a delete marker, and works as in `MergeRemoval`.
     """
 
     commit_id: Id
@@ -646,6 +652,7 @@ class MergeVersion(Record, frozen=True, tag=26):
     blobs_begun_hlc: int = 0
     bucket: BucketState | None = None
     imported: ImportTerms | None = None
+    overtakes: bool = False
 
 
 class ChangeImport(Record, frozen=True, tag=48):
@@ -680,6 +687,9 @@ class MergeRemoval(Record, frozen=True, tag=27):
     """Deletes a version that was permanently deleted in another region.
 
     `version` is `NULL_VERSION` for objects in an unversioned bucket.
+
+    `overtakes` is set if earlier writes of the deleting region may still be in transit
+    (`rucket.state.versions.overtaking_deletions`). It is ignored below cluster version 10.
     """
 
     commit_id: Id
@@ -688,6 +698,7 @@ class MergeRemoval(Record, frozen=True, tag=27):
     key: str
     version: VersionName
     tombstone: Tombstone
+    overtakes: bool = False
 
 
 class MergeBucket(Record, frozen=True, tag=28):

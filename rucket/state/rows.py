@@ -269,7 +269,7 @@ OBJECT_SUMMARY = Codec(ObjectSummary)
 
 CONTENT = _ContentCodec(Content)
 UPLOAD = EmbeddingCodec(MultipartUpload)
-PART = Codec(Part)
+PART = ExtensibleCodec(Part, 6)
 COMPLETED_UPLOAD = Codec(CompletedUpload)
 USER = Codec(User)
 ACCESS_KEY = ExtensibleCodec(AccessKey, 5)

@@ -235,6 +235,8 @@ def conflicts(
 def _kept_as(version: dict[str, Any]) -> str:
     if version.get("is_preserved"):
         return "hidden until erased"
+    if region := version.get("deleted_in"):
+        return f"deleted, awaiting writes from {region}"
     return "hidden" if version["is_hidden"] else "a version"
 
 

@@ -106,6 +106,7 @@ class Connection:
         self.heard: StreamPosition | None = None
         self.full_sync: FullSync | None = None
         self.queue: ChangeQueue[StreamPosition] = retries.new_queue(is_scan=False)
+        self.queue.has_all_writes = lambda: self._filling is None and retries.is_empty
         self.stored: StoredProgress | None = None
         self.stored_at_s = 0.0
         self.has_moved = False

@@ -3,9 +3,9 @@
 The stream's position does not advance, so the stream sends these deletions again. A deletion stays
 behind if the data that replaces it has not arrived. The replacement can be:
 
-- the destination of a move or rename (`rucket.service.geo.moves.move_links`),
+- the destination of a move, a rename or a copy (`rucket.service.geo.receiving.move_guard`),
 - a newer version of the same key, unless the region has another newer version, or
-- an object with the same size and ETag, because many clients move by copying and deleting.
+- an object with the same size and ETag, because some clients move by downloading and uploading.
 
 A round reads the log from the stalled position twice: first for the undelivered contents, and then
 for the deletions. It follows the log until a new round retries the deletions that stayed behind.
@@ -69,12 +69,14 @@ class _Deletion(NamedTuple):
     Attributes:
         target: The version that the peer would lose. None means its current version.
         newer: The key's newest version, if that version has data and must arrive first.
+        copies: The copies that the peer needs before it accepts the deletion.
     """
 
     change: RemovalChange | VersionChange
     target: VersionName | None
     newer: VersionName | None
     is_expiration: bool
+    copies: Sequence[VersionChange]
 
 
 class _UndeliveredContents:
@@ -235,19 +237,23 @@ class DeletionsAhead:
         ]
         by_bucket: defaultdict[str, list[_Deletion]] = defaultdict(list)
         for each in deletions:
-            if not each.is_expiration:
+            if each.copies or not each.is_expiration:
                 by_bucket[each.change.bucket_name].append(each)
         while by_bucket and not await run_blocking(self._scan_contents, backlog):
             pass
         replaced: set[Change] = set()
         wanted: defaultdict[_Content, set[str]] = defaultdict(set)
-        for name, listed in () if backlog.contents.is_empty else by_bucket.items():
+        may_have_copies = not backlog.contents.is_empty or any(each.copies for each in deletions)
+        for name, listed in by_bucket.items() if may_have_copies else ():
             for start in range(0, len(listed), OBJECTS_PER_REQUEST_MAX):
                 page = listed[start : start + OBJECTS_PER_REQUEST_MAX]
                 refs = [ObjectRef(each.change.key, each.target) for each in page]
                 stored, _ = await self._read_peer(name, list(dict.fromkeys(refs)))
                 for each, ref in zip(page, refs, strict=True):
                     target = stored.get(ref)
+                    if target and each.copies:
+                        replaced.add(each.change)
+                        copies += each.copies
                     if target and backlog.contents.may_have_copy(target):
                         replaced.add(each.change)
                         wanted[target.size_bytes, target.etag].add(_file_name(ref.key))
@@ -324,9 +330,13 @@ class DeletionsAhead:
                     row = find_version(snapshot, change.bucket_id, change.key, change.version)
                     if row is not None and row[0].is_delete_marker:
                         targets[change] = NULL_VERSION if row[0].is_null_version else None
-            for moved in find_dependent_deletions(snapshot, list(targets), is_scan=False):
-                current.has_left_some = True
-                targets.pop(moved.change, None)
+            copies: defaultdict[Change, list[VersionChange]] = defaultdict(list)
+            for found in find_dependent_deletions(snapshot, list(targets), is_scan=True):
+                if found.change.move is None:
+                    copies[found.change].append(found.replacement)
+                else:
+                    current.has_left_some = True
+                    targets.pop(found.change, None)
             newest = {
                 each: name_of(row[0])
                 for each in targets
@@ -335,7 +345,9 @@ class DeletionsAhead:
                 and not row[0].is_delete_marker
             }
         return [
-            _Deletion(each, target, newest.get(each), (each.bucket_id, each.key) in expired)
+            _Deletion(
+                each, target, newest.get(each), (each.bucket_id, each.key) in expired, copies[each]
+            )
             for each, target in targets.items()
         ]
 

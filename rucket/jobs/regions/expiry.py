@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
@@ -14,6 +15,7 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.permissions.grant_order import lost_grant_holds
 from rucket.service.geo.progress.watermarks import replicated_by_all
+from rucket.service.geo.receiving.kept_data import awaited_deletion
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
 from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import (
@@ -115,6 +117,9 @@ async def expire_history(
     def expired_conflict_hlc(value: bytes) -> int | None:
         conflict = CONFLICT.decode(value)
         is_expired = conflict.noted_hlc < conflict_cutoff_hlc and not is_preserved(conflict)
+        awaited = is_expired and context.index.read(partial(awaited_deletion, conflict=conflict))
+        if awaited and awaited.region in context.settings.other_regions:
+            return None
         return conflict.noted_hlc if is_expired else None
 
     def expired_tombstone_hlc(value: bytes) -> int | None:

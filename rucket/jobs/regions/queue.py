@@ -92,6 +92,7 @@ class ChangeQueue[M]:
 
     Attributes:
         ahead_ms: How far a postponed change was ahead of the other region's clock.
+        has_all_writes: Returns whether every undelivered write of this region is in this queue.
     """
 
     def __init__(
@@ -112,6 +113,7 @@ class ChangeQueue[M]:
         self._large_count = self._large_bytes = 0
         self._is_stopped = self._is_release_due = False
         self.ahead_ms = 0
+        self.has_all_writes: Callable[[], bool] = lambda: False
 
     @property
     def is_idle(self) -> bool:
@@ -254,7 +256,8 @@ class ChangeQueue[M]:
                 await self._link.wait_for_lane()
             response = None
             if sent.batch.changes and not self._is_stopped:
-                response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
+                batch = msgspec.structs.replace(sent.batch, is_in_order=self._is_in_order(items))
+                response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
                 size_bytes += sent.size_bytes
             if self._is_stopped:
                 break
@@ -264,6 +267,11 @@ class ChangeQueue[M]:
                 break
             self._release()
         return size_bytes
+
+    def _is_in_order(self, items: Sequence[_Item[M]]) -> bool:
+        """Returns whether the deletions among some items follow all earlier writes."""
+        is_complete = self.has_all_writes() and self._link.superseded.is_empty
+        return is_complete and not any(each.entry.overtakes for each in items)
 
     def _settle(
         self, items: Sequence[_Item[M]], sent: OutgoingBatch, response: BatchResponse | None

@@ -28,6 +28,7 @@ from rucket.jobs.regions.changes import ChangedRows, read_changes
 from rucket.jobs.regions.connection import Connection, StoredProgress
 from rucket.jobs.regions.deletions import DeletionsAhead
 from rucket.jobs.regions.handshakes import Handshakes
+from rucket.jobs.regions.kept_data_release import KeptDataRelease
 from rucket.jobs.regions.link import Link
 from rucket.jobs.regions.ports import StreamPorts
 from rucket.jobs.regions.removals import RemovalsAhead
@@ -61,6 +62,7 @@ from rucket.service.geo.progress.stream_notes import (
     STATE,
     SUPERSEDED,
 )
+from rucket.service.geo.receiving.kept_data import keep_until_expiry
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -120,6 +122,7 @@ class RegionStream:
         self._withholding = Withholding(ports, self._handshakes)
         self._deletions = DeletionsAhead(ports, self._handshakes)
         self._absence_end = AbsenceEnd(ports)
+        self._kept_data = KeptDataRelease(ports, self._refresh_handshake)
         self._moves = MoveOrder(
             ports.gateway.settings.region,
             ports.tasks,
@@ -212,6 +215,7 @@ class RegionStream:
             if self._connection.full_sync is None:
                 self._connection.fill(await self._withholding.start_due_sync(self._now_hlc()))
             await self._absence_end.check()
+            await self._kept_data.check()
             self._link.check()
             result = await self._send_next()
         except RegionUnreachableError as error:
@@ -297,6 +301,8 @@ class RegionStream:
         elif heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
             new_sync, position = self._new_full_sync(position, heard.hlc), heard
+        if new_sync is not None or handshake.is_catching_up:
+            await keep_until_expiry(self._ports.gateway, self._ports.other.name)
         connection.fill(new_sync or full_sync)
         self._update_state()
         if new_sync is not None:

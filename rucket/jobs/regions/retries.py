@@ -96,6 +96,12 @@ class Retries:
         """Whether any skipped version is not stored as pending yet."""
         return bool(self._skipped)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether it is known that no version is pending."""
+        is_measured = self._measured_at_s > -math.inf
+        return is_measured and not self._skipped and not self.backlog.version_count
+
     def skip(self, version: PendingVersion) -> None:
         """Adds an undelivered version. Call `record` before storing progress that passes it."""
         self._skipped.append(version)

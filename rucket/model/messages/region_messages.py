@@ -274,6 +274,8 @@ class Batch(Record, frozen=True):
         confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set together with `told`, or in a batch
             without changes.
         dependency_query: set only together with `removals_in`.
+        is_in_order: set if all writes before the batch's deletions have arrived. Otherwise, the
+            receiver keeps the deleted data (`rucket.state.versions.overtaking_deletions`).
         absence: an operator's declaration about other regions. Such a batch has no changes.
         ends_absence_ms: asks the receiver to end this declaration that the sender is away, before
             it commits the batch's `BARRIER`.
@@ -293,6 +295,7 @@ class Batch(Record, frozen=True):
     confirmed_hlc: Hlc = 0
     outdated_hlc: Hlc = 0
     dependency_query: DependencyQuery | None = None
+    is_in_order: bool = False
     absence: AbsenceNotice | None = None
     ends_absence_ms: int = 0
 

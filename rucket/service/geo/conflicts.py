@@ -15,6 +15,7 @@ from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.receiving.kept_data import is_obsolete
 from rucket.service.geo.setting_conflicts import SettingConflictView, list_setting_conflicts
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
@@ -28,6 +29,7 @@ from rucket.state.regions.registers import (
 )
 from rucket.state.versions.late_versioning import is_preserved
 from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import (
     conflicts_of,
     decode_history_key,
@@ -57,6 +59,8 @@ class ConflictView(msgspec.Struct, frozen=True):
             its Object Lock, so that the version was kept.
         is_preserved: Whether the hidden version never expires, because another region replaced it
             without knowing that versioning was enabled.
+        deleted_in: The region that deleted the version, if the deletion arrived before earlier
+            writes of that region. The version is kept until those writes have arrived.
     """
 
     bucket: str
@@ -69,6 +73,7 @@ class ConflictView(msgspec.Struct, frozen=True):
     is_hidden: bool
     is_kept_by_lock: bool = False
     is_preserved: bool = False
+    deleted_in: str = ""
 
 
 class RenamedBucket(msgspec.Struct, frozen=True):
@@ -115,13 +120,14 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
         ) from error
     with context.index.snapshot() as snapshot:
         found = conflicts_of(snapshot, position, CONFLICTS_PER_PAGE, bucket)
+        listed = [(key, each) for key, each in found if not is_obsolete(snapshot, each)]
         clashes = registers_of(snapshot, RegisterKind.CLASH)
         user_clashes = registers_of(snapshot, RegisterKind.USER_CLASH)
         settings = [] if after else list_setting_conflicts(snapshot, bucket)
     views = []
-    for row_key, conflict in found:
+    for row_key, conflict in listed:
         bucket_name, key, version = decode_history_key(row_key)
-        metadata = conflict.metadata
+        metadata, deletion = conflict.metadata, overtaking_deletion(conflict.metadata)
         views.append(
             ConflictView(
                 bucket_name,
@@ -134,6 +140,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
                 conflict.is_hidden,
                 is_kept_by_lock=conflict.winner == version,
                 is_preserved=is_preserved(conflict),
+                deleted_in="" if deletion is None else deletion.region,
             )
         )
     renamed = tuple(RenamedBucket(name, register.detail) for name, register in clashes)

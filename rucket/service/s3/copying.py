@@ -35,7 +35,7 @@ from rucket.model.errors import ConditionalRequestConflict, CorruptionError, Mis
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
 from rucket.model.objects.encryption import has_md5_etag, hides_content, streams_of
-from rucket.model.records import Checksum, Content, ObjectMetadata, Part, VersionName
+from rucket.model.records import Checksum, Content, CopiedVersion, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.data.reading import (
     ByteSpan,
@@ -58,6 +58,7 @@ from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import PutObject, WriteCondition
 from rucket.state.outcomes import Committed
+from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
@@ -127,12 +128,14 @@ class PartPlan:
 
     Attributes:
         select: Returns the range to copy, given the source. Raises S3Error to reject the request.
+        source_name: See `copy_object`.
     """
 
     name: UploadName
     part_number: int
     select: Callable[[ObjectMetadata], ByteSpan]
     new_checksum: NewChecksum
+    source_name: tuple[str, str] | None = None
 
 
 async def copy_object(
@@ -144,12 +147,15 @@ async def copy_object(
     condition: WriteCondition,
     encryption: ObjectEncryption | None = None,
     *,
+    source_name: tuple[str, str] | None = None,
     pace: CopyPace | None = None,
 ) -> StoredObject:
     """Creates an object from the data of another object. Durable on return.
 
     `plan_copy` is called with the source's metadata, possibly more than once, and raises S3Error to
     reject the request. If `encryption` is None, the server's default encryption applies.
+    `source_name` has the bucket name and key of the source, whose deletion then follows the copy
+    to other regions.
 
     Raises:
         S3Error: Raised by `find_source` or `plan_copy`, or because `condition` failed.
@@ -186,6 +192,7 @@ async def copy_object(
                 bucket_name=bucket.name,
                 is_copy=True,
                 versioning=bucket.versioning,
+                copied_from=source_name and CopiedVersion(*source_name, name_of(source)),
             )
             outcome = committed_or_conflicted(await _commit(context, command, copied.ingested))
             if isinstance(outcome, Committed):
@@ -336,6 +343,8 @@ async def copy_part(
             if copied is None:
                 continue
             part, content, ingested = copied
+            copied_from = plan.source_name and CopiedVersion(*plan.source_name, name_of(source))
+            part = msgspec.structs.replace(part, copied_from=copied_from)
             command = msgspec.structs.replace(
                 put_part_command(context, plan.name, plan.part_number, part, content),
                 shares_blobs=ingested is None and bool(content.extents),

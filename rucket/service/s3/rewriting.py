@@ -31,7 +31,7 @@ from rucket.state.versions.revisions import revision_condition
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.model.records import BucketInfo, Content, ObjectMetadata, Retention
+    from rucket.model.records import BucketInfo, Content, CopiedVersion, ObjectMetadata, Retention
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -43,13 +43,14 @@ class Rewrite(NamedTuple):
 
     Attributes:
         metadata: The source's metadata with any changes applied.
-        moved_from: See `PutObject`.
+        moved_from, copied_from: See `PutObject`.
     """
 
     bucket: BucketInfo
     metadata: ObjectMetadata
     content: Content
     moved_from: FormerName | None = None
+    copied_from: CopiedVersion | None = None
 
 
 def concurrent_change_error() -> PreconditionFailed:
@@ -102,7 +103,7 @@ async def commit_rewrite(
 def _command(
     context: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
 ) -> PutObject:
-    bucket, source, content, moved_from = planned
+    bucket, source, content, moved_from, copied_from = planned
     is_suspended = bucket.versioning == VERSIONING_SUSPENDED
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):
         raise InvalidBucketState(
@@ -135,4 +136,5 @@ def _command(
         is_copy=True,
         versioning=bucket.versioning,
         moved_from=moved_from,
+        copied_from=copied_from,
     )

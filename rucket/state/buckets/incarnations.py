@@ -102,6 +102,12 @@ def live_incarnations(state: BucketState) -> Incarnations:
     return tuple(each for each in incarnations_of(state) if is_live(each, state))
 
 
+def former_names(state: BucketState) -> list[str]:
+    """Returns the names that a bucket has lost to the buckets of other accounts."""
+    live = live_incarnations(state) if state.incarnations else ()
+    return sorted({name for each in live for name in each.former_names})
+
+
 def forgotten_until_hlc(incarnation: Incarnation, state: BucketState) -> int:
     """Returns the time up to which changes to a live incarnation may have been dropped, or 0.
 

@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import InvalidPart, NoSuchUpload
+from rucket.model.feature_versions import DELETION_ORDER_VERSION
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.records import BucketStatistics, CompletedUpload, Content, Part
 from rucket.ports.index import Table
 from rucket.state.buckets.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO_IMPORT
 from rucket.state.buckets.quota_counters import part_sizes, with_upload_bytes
+from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, part_growth, quota_refusal
 from rucket.state.regions.removals import record_replacement
@@ -40,6 +42,7 @@ from rucket.state.rules.object_rules import (
     no_such_bucket,
     write_refusal,
 )
+from rucket.state.versions.copies import link_sources
 from rucket.state.versions.expirations import STALE_DECISION, rules_hold
 from rucket.state.versions.references import acquire, all_in_use, may_be_referenced
 from rucket.state.versions.version_removal import write_newest
@@ -108,6 +111,8 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
     if replaced is not None:
         removal.release_content(CONTENT.decode(replaced[1]), row_key)
     part = msgspec.structs.replace(command.part, hlc=hlc, version_id=command.commit_id)
+    if part.copied_from is not None and cluster_version(transaction) < DELETION_ORDER_VERSION:
+        part = msgspec.structs.replace(part, copied_from=None)
     transaction.put(Table.PARTS, row_key, PART.encode(part), CONTENT.encode(command.content))
     return Committed(hlc, version_id=command.commit_id, etag=part.etag)
 
@@ -147,6 +152,9 @@ def complete_upload(
     if refusal := write_newest(transaction, place, current, new, to_acquire, statistics, removal):
         return refusal
     record_replacement(transaction, command.bucket_name, metadata)
+    if command.region:
+        sources = (parts[each.part_number][0].copied_from for each in command.parts)
+        link_sources(transaction, sources, (command.bucket_name, command.key), metadata)
     transaction.delete_range(Table.PARTS, *parts_range(command.upload_id))
     removal.release_content(to_release, command.upload_id)
     parts_bytes = sum(part.size_bytes for part, _ in parts.values())

@@ -46,6 +46,7 @@ from rucket.state.replay_versions import (
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.blind_deletions import record_blind_deletion
+from rucket.state.versions.copies import copies_of, link_sources
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.versions.late_versioning import with_known_suspension
 from rucket.state.versions.lock_history import has_locks
@@ -150,6 +151,10 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     if refusal := write_newest(transaction, place, current, new, content, statistics, removal):
         return refusal
     record_replacement(transaction, command.bucket_name, metadata)
+    if command.region and command.copied_from is not None:
+        link_sources(
+            transaction, [command.copied_from], (command.bucket_name, command.key), metadata
+        )
     return Committed(
         hlc,
         version_id=command.commit_id,
@@ -164,7 +169,7 @@ def new_version(
     """Completes the gateway's object metadata with the fields that only `apply` knows."""
     is_null = statistics.versioning != VERSIONING_ENABLED
     return msgspec.structs.replace(
-        metadata, version_id=version_id, hlc=hlc, is_null_version=is_null, arrived_hlc=0
+        metadata, version_id=version_id, hlc=hlc, is_null_version=is_null, arrived_hlc=0, move=None
     )
 
 
@@ -245,7 +250,7 @@ def delete_object(
         request,
         is_expiration=is_expiration,
         names_version=command.version is not None and not is_unversioned_expiration,
-        move=command.move,
+        move=command.move or copies_of(metadata),
     )
     if command.region and metadata.is_null_version and has_locks(metadata):
         uncover(transaction, location, removal)
@@ -314,7 +319,8 @@ def _add_delete_marker(
     marker = add_causal_history(command, marker, current, statistics, transaction)
     if marker.hlc != hlc:
         marker = with_change_timestamps(marker, [EXPIRED], hlc)
-    new = msgspec.structs.replace(marker, move=command.move), Content()
+    move = command.move or (None if current is None else copies_of(current[0]))
+    new = msgspec.structs.replace(marker, move=move), Content()
     place = command.bucket_id, command.key
     if refusal := write_newest(transaction, place, current, new, Content(), statistics, removal):
         return refusal

@@ -54,6 +54,7 @@ from rucket.state.versions.null_versions import (
     displace,
     hide,
     keep_if_needed,
+    outranks,
     should_reappear,
     uncover,
 )
@@ -63,6 +64,7 @@ from rucket.state.versions.object_versions import (
     name_of,
     newest_version,
 )
+from rucket.state.versions.overtaking_deletions import keep_deleted_data
 from rucket.state.versions.references import acquire, may_be_referenced
 from rucket.state.versions.tombstone_merging import BLIND, as_last_changed
 from rucket.state.versions.tombstones import (
@@ -125,6 +127,10 @@ def merge_version(
     if command.upload_id:
         _end_upload(command, transaction, removal)
     if command.winner is None:
+        may_delete = command.overtakes and new.is_delete_marker and new.is_null_version
+        old = find_version(transaction, *location.by_id, NULL_VERSION) if may_delete else None
+        if old is not None and outranks(transaction, new, old[0]) and had_seen(new, old[0]):
+            keep_deleted_data(transaction, location, old, new, command.commit_id, hlc)
         _insert(transaction, location, (new, command.content), removal)
         record_if_returned(transaction, new, hlc)
         if not new.is_null_version:
@@ -330,6 +336,9 @@ def _apply_removal(
         is_blind = BLIND in received.seen and cluster_version(transaction) >= GUARANTEES_VERSION
         is_idle = is_blind or (known is not None and known.hlc >= received.hlc)
     else:
+        is_seen = not is_null or had_seen(tombstone, found[0])  # A conflict keeps other data.
+        if command.overtakes and is_seen and is_deleted_by(transaction, found[0], tombstone):
+            keep_deleted_data(transaction, location, found, tombstone, command.commit_id, hlc)
         is_idle = not _delete(transaction, location, found, tombstone, removal, is_null=is_null)
     if is_null and statistics is not None and statistics.versioning:
         add_derived_marker(transaction, location, hlc)

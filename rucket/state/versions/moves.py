@@ -4,19 +4,21 @@ The new version lists its *former name*, so that a region can reuse the data tha
 A former name is a key and a version. For a move between buckets, the key is ``BUCKET/KEY``. An
 earlier release finds no version under that name, and requests the data instead.
 
-The tombstone or delete marker at the source holds a `Move`, which names the new version.
+The tombstone or delete marker at the source holds a `Move`, which names the new version. The
+deletion of a copied object has such links too (`rucket.state.versions.copies`).
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.records import NULL_VERSION, Move, VersionName
+from rucket.model.records import NULL_VERSION, Move, Tombstone, VersionName
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.state.commands import RenameObject
     from rucket.state.versions.object_versions import Version
@@ -47,13 +49,24 @@ def moves_in(link: Move | None) -> tuple[Move, ...]:
     return () if link is None else (link, *link.earlier)
 
 
-def stored_moves(snapshot: Snapshot, bucket_name: str, key: str) -> tuple[Move, ...]:
-    """Returns the known moves that have removed a null version from a key."""
+def link_of(row: ObjectMetadata | Tombstone) -> Move | None:
+    """Returns the link of a tombstone or a delete marker, and None for an object."""
+    return row.move if isinstance(row, Tombstone) or row.is_delete_marker else None
+
+
+def stored_move(
+    snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
+) -> Move | None:
+    """Returns the link from a removed version to its newest replacement, if one is known."""
     bucket = find_bucket(snapshot, bucket_name)
-    marker = bucket and find_version(snapshot, bucket.bucket_id, key, NULL_VERSION)
-    tombstone = find_tombstone(snapshot, bucket_name, key)
-    links = tombstone.move if tombstone else None, marker[0].move if marker else None
-    return tuple(move for link in links for move in moves_in(link))
+    null = bucket and find_version(snapshot, bucket.bucket_id, key, NULL_VERSION)
+    rows = (
+        find_tombstone(snapshot, bucket_name, key),
+        null[0] if null else None,
+        find_tombstone(snapshot, bucket_name, key, version),
+    )
+    moves = (move for row in rows if row is not None for move in moves_in(link_of(row)))
+    return next((each for each in moves if each.source == version), None)
 
 
 def move_of_rename(command: RenameObject, hlc: int) -> Move:

@@ -168,7 +168,7 @@ def _with_arrival(snapshot: Snapshot, version: Version, hlc: int) -> Version:
     """Records the arrival of a version that was written earlier, or under another key."""
     metadata, content = version
     stored_version = cluster_version(snapshot)
-    move = metadata.move if stored_version >= MOVES_VERSION else None
+    move = metadata.move if stored_version >= MOVES_VERSION and metadata.is_delete_marker else None
     arrived_hlc = hlc if stored_version >= ARRIVALS_VERSION and hlc != metadata.hlc else 0
     return msgspec.structs.replace(metadata, arrived_hlc=arrived_hlc, move=move), content
 

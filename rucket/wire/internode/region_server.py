@@ -10,6 +10,7 @@ no route checks the sender itself.
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
@@ -63,6 +64,7 @@ from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
 from rucket.service.geo.receiving.acceptance import accept_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.receiving.kept_data import release_for_space
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.requests.conflict_erasure import erase_page
 from rucket.service.geo.requests.coordination import coordinator_of
@@ -305,6 +307,9 @@ class RegionsApp:
         except _RefusedError as error:
             return error.status, str(error).encode()
         except tuple(_STATUSES) as error:
+            if isinstance(error, StorageFullError):
+                with suppress(OperatingError):  # The sender's next attempt repeats this.
+                    await release_for_space(self._context)
             status = next(each for kind, each in _STATUSES.items() if isinstance(error, kind))
             return status, str(error).encode()
         return HTTPStatus.OK, response if isinstance(response, bytes) else encode_message(response)

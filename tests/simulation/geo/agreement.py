@@ -14,6 +14,7 @@ from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET, CONFLICT, CONTENT, OBJECT, bucket_prefix, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.copies import without_copies
 from rucket.state.versions.object_versions import name_of
 from tests.simulation.final_checks import RowsDisagreeError
 from tests.simulation.geo.revocations import identities
@@ -66,7 +67,7 @@ def shown(gateway: ServiceContext) -> dict[str, Any]:
 
 def _as_elsewhere(metadata: ObjectMetadata) -> ObjectMetadata:
     """A version without what is each region's own."""
-    return msgspec.structs.replace(metadata, placement_group=0, arrived_hlc=0)
+    return msgspec.structs.replace(without_copies(metadata), placement_group=0, arrived_hlc=0)
 
 
 def _digest(blobs: Blobs, content: Content) -> str:

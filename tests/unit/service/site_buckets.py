@@ -13,6 +13,7 @@ from rucket.state import commands
 from rucket.state.changes import VersionChange
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import conflicts_of
 
 METADATA = ObjectMetadata(b"", 0, 1, "9dd4e461268c8034f5c8564e155c67a6", "owner")
@@ -91,8 +92,9 @@ class SiteBucket:
         return None if found is None else name_of(found)
 
     def hidden(self):
-        conflicts = conflicts_of(self.site.index, b"", 100)
-        return [name_of(each.metadata) for _, each in conflicts if each.is_hidden]
+        """Returns the losers of conflicts. No site reports progress, so kept data would stay."""
+        conflicts = [each for _, each in conflicts_of(self.site.index, b"", 100) if each.is_hidden]
+        return [name_of(it.metadata) for it in conflicts if not overtaking_deletion(it.metadata)]
 
     async def versions(self):
         page = await list_versions(self.site.gateway, VersionQuery(self.info.bucket_id))

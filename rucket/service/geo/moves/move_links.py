@@ -1,4 +1,4 @@
-"""Finds the deletions that complete a move or rename, and the versions that replace them.
+"""Finds the deletions that follow a move, a rename or a copy, and the versions that replace them.
 
 The links are described in `rucket.state.versions.moves`. This module performs no I/O.
 """
@@ -13,7 +13,7 @@ from rucket.model.records import NULL_VERSION
 from rucket.ports.index import read_ahead
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.rows import find_bucket, find_statistics
-from rucket.state.versions.moves import former_name, moves_in, stored_moves
+from rucket.state.versions.moves import former_name, link_of, moves_in, stored_move
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.tombstones import find_tombstone
 
@@ -65,7 +65,7 @@ def find_dependent_deletions(
     """Returns the deletions whose replacement still exists and may have to be sent first.
 
     Args:
-        is_scan: Whether the changes come from stored rows instead of the log.
+        is_scan: Whether to read the links from the stored rows. The log has no links to copies.
     """
     of_objects = [each for each in changes if isinstance(each, VersionChange | RemovalChange)]
     move_of = partial(_move_of, is_scan=is_scan)
@@ -74,8 +74,8 @@ def find_dependent_deletions(
         for change in read_ahead(snapshot, of_objects, move_of)
         for move in moves_in(move_of(snapshot, change))
     ]
-    chains = _Chains(snapshot, {_source_of(change, move): move for change, move in links})
-    found: dict[Place, DependentDeletion] = {}
+    chains = _Chains(snapshot, {_source_of(*link): link[1] for link in reversed(links)})
+    found: dict[tuple[Place, VersionName], DependentDeletion] = {}
     waiting = list(links)
 
     def rehearse(rows: Snapshot, link: tuple[VersionChange | RemovalChange, Move]) -> None:
@@ -86,12 +86,13 @@ def find_dependent_deletions(
     later = islice(waiting, len(links), None)  # The loop adds these links.
     for change, move in chain(read_ahead(snapshot, links, rehearse), later):
         source = _source_of(change, move)
-        if source in found or (replacement := chains.replacement_of(source, move)) is None:
+        link = source, move.version
+        if link in found or (replacement := chains.replacement_of(source, move)) is None:
             continue
         destination = replacement.bucket_name, replacement.key
         tombstone = find_tombstone(snapshot, *destination)
         cleared = None if tombstone is None else RemovalChange(0, *destination)
-        found[source] = DependentDeletion(change, source, replacement, cleared)
+        found[link] = DependentDeletion(change, source, replacement, cleared)
         if cleared is not None and tombstone is not None:
             # The replacement overwrites an object that has been moved too.
             waiting += [(cleared, each) for each in moves_in(tombstone.move)]
@@ -126,14 +127,15 @@ def _source_of(change: VersionChange | RemovalChange, move: Move) -> Place:
 def _move_of(
     snapshot: Snapshot, change: VersionChange | RemovalChange, *, is_scan: bool
 ) -> Move | None:
-    if isinstance(change, RemovalChange) and may_complete_move(change) and change.move is None:
+    is_stored = is_scan or may_complete_move(change)
+    if isinstance(change, RemovalChange) and is_stored and change.move is None:
         tombstone = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
         return None if tombstone is None else tombstone.move
     if isinstance(change, VersionChange) and is_scan:
         counts = find_statistics(snapshot, change.bucket_id)
         if counts is not None and counts.delete_marker_count:
             found = find_version(snapshot, change.bucket_id, change.key, change.version)
-            return None if found is None else found[0].move
+            return None if found is None else link_of(found[0])
     return change.move
 
 
@@ -177,13 +179,9 @@ class _Chains:
             if find_version(self._snapshot, bucket_id, place.key, place.version) is not None:
                 end = _End(bucket_id, place, shares_data=True)
                 break
-            move = self._logged.get(place) or self._stored_move(place)
+            move = self._logged.get(place) or stored_move(self._snapshot, *place)
         for move in reversed(path):
             if end is not None and not move.shares_data:
                 end = end._replace(shares_data=False)
             self._ends[move] = end
         return end
-
-    def _stored_move(self, place: Place) -> Move | None:
-        moves = stored_moves(self._snapshot, place.bucket_name, place.key)
-        return next((each for each in moves if each.source == place.version), None)

@@ -25,6 +25,7 @@ from rucket.model.errors import (
 )
 from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
 from rucket.model.messages.region_messages import Batch, Result, SentVersion
+from rucket.model.records import NULL_VERSION
 from rucket.service.geo.moves.move_links import (
     Place,
     find_dependent_deletions,
@@ -62,16 +63,19 @@ def links_of(changes: Iterable[Change]) -> list[Change]:
     """Returns the stored deletions that may link the keys of some changes to replacements."""
     objects = [each for each in changes if isinstance(each, VersionChange | RemovalChange)]
     tombstones = (RemovalChange(0, each.bucket_name, each.key) for each in objects)
-    return list(dict.fromkeys([*tombstones, *(e for e in objects if isinstance(e, VersionChange))]))
+    named = (each for each in objects if each.version != NULL_VERSION)
+    return list(dict.fromkeys([*tombstones, *named]))
 
 
 def _as_pending(deletion: DependentDeletion) -> PendingVersion:
     change, is_marker = deletion.change, isinstance(deletion.change, VersionChange)
     version = change.version if is_marker else deletion.replacement.version
     assert version is not None, "a move names its versions"
-    reason = f"the object was moved to {'/'.join(deletion.destination)}, which must arrive first"
+    destination = "/".join(deletion.destination)
+    reason = f"the object was moved or copied to {destination}, which must arrive first"
     location = change.bucket_id, change.bucket_name, change.key
-    return PendingVersion(*location, version, 0, reason, is_removal=not is_marker)
+    removed = change.version if isinstance(change, RemovalChange) else NULL_VERSION
+    return PendingVersion(*location, version, 0, reason, not is_marker, removed)
 
 
 class MoveOrder:

@@ -15,10 +15,10 @@ import msgspec
 
 from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.errors import CorruptionError
-from rucket.model.records import UNDECODABLE, Record, VersionName
+from rucket.model.records import NULL_VERSION, UNDECODABLE, Record, VersionName
 from rucket.service.geo.progress.stream_notes import STREAMS
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.notes import Note, packed
+from rucket.state.notes import Encoding, Note
 from rucket.state.rows import ordered
 
 if TYPE_CHECKING:
@@ -37,6 +37,7 @@ class PendingVersion(Record, frozen=True):
     Attributes:
         is_removal: Whether the key's tombstone is pending instead, because `version` replaces the
             deleted object under another name (`rucket.service.geo.moves.move_order`).
+        removed: The version that this tombstone deletes.
     """
 
     bucket_id: int
@@ -46,6 +47,7 @@ class PendingVersion(Record, frozen=True):
     size_bytes: int
     reason: str
     is_removal: bool = False
+    removed: VersionName = NULL_VERSION
 
     @property
     def change(self) -> VersionChange:
@@ -55,7 +57,9 @@ class PendingVersion(Record, frozen=True):
     @property
     def retried(self) -> VersionChange | RemovalChange:
         """The change that a retry sends."""
-        return RemovalChange(0, self.bucket_name, self.key) if self.is_removal else self.change
+        if self.is_removal:
+            return RemovalChange(0, self.bucket_name, self.key, self.removed)
+        return self.change
 
     @property
     def note(self) -> StreamNote:
@@ -66,10 +70,16 @@ class PendingVersion(Record, frozen=True):
     @property
     def note_name(self) -> bytes:
         """The name of the version's `PENDING` note."""
-        return _note_name(self.bucket_id, self.key, self.version)
+        return _note_name(self.bucket_id, self.key, self.version) + self.removed.version_id
 
 
-PENDING: Final = Note(STREAMS, b"pending/", packed(msgpack_decoder(PendingVersion)), None)
+def _encode(pending: PendingVersion) -> bytes:
+    fields = msgspec.structs.astuple(pending)
+    return msgspec.msgpack.encode(fields[:-1] if pending.removed == NULL_VERSION else fields)
+
+
+_ENCODING: Final = Encoding(_encode, msgpack_decoder(PendingVersion).decode)
+PENDING: Final = Note(STREAMS, b"pending/", _ENCODING, None)
 
 
 class PendingBacklog(NamedTuple):

@@ -43,6 +43,11 @@ class SupersededChanges:
         self._skipped: dict[_Place, _Skipped] = {}
         self._own_summaries: deque[Mapping[str, tuple[int, int]]] = deque(maxlen=2)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no skipped change is waiting for its successor."""
+        return not self._skipped
+
     def add(self, change: VersionChange, applied_hlc: int) -> None:
         """Records that a change's version no longer existed at `applied_hlc`."""
         hlc = change.changed_hlc or (change.version or NULL_VERSION).hlc

@@ -61,7 +61,7 @@ from rucket.service.geo.receiving.renames import (
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
-from rucket.state.buckets.incarnations import newest_incarnation_hlc
+from rucket.state.buckets.incarnations import former_names, newest_incarnation_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -296,7 +296,8 @@ class IncomingChanges:
             if isinstance(change, SentRemoval) and result is Result.AHEAD
         }
         deferred = {index for index, state in enumerate(batch.buckets) if state.name in waiting}
-        for index, state in enumerate(batch.buckets):
+        # The winner of a name conflict renames the loser, which its own state would duplicate.
+        for index, state in sorted(enumerate(batch.buckets), key=lambda it: former_names(it[1])):
             if index in deferred:
                 continue
             has_changes = await self._context.index.look_up(
@@ -390,9 +391,11 @@ class IncomingChanges:
             return Result.AHEAD
         if await self._is_premature(batch, change):
             return Result.NEEDS_REPLACEMENT
+        overtakes = bool(batch.region) and not batch.is_in_order
         if isinstance(change, SentRemoval):
-            return await self._apply_removal(change)
-        result = await self._apply_version(batch.buckets[change.bucket], change)
+            return await self._apply_removal(change, overtakes=overtakes)
+        state = batch.buckets[change.bucket]
+        result = await self._apply_version(state, change, overtakes=overtakes)
         if change.upload_id and result in (Result.TAKEN, Result.GONE):
             await self._end_transfers(change)
         return result
@@ -419,7 +422,7 @@ class IncomingChanges:
             command = AbortMultipartUpload(self._new_id(), TRANSFERS_ID, name, upload.upload_id)
             await self._context.commits.commit(command)
 
-    async def _apply_removal(self, change: SentRemoval) -> Result:
+    async def _apply_removal(self, change: SentRemoval, *, overtakes: bool) -> Result:
         command = MergeRemoval(
             self._new_id(),
             self._bucket_id_of(change.bucket_name),
@@ -427,10 +430,13 @@ class IncomingChanges:
             change.key,
             change.version,
             change.tombstone,
+            overtakes,
         )
         return await self._commit_if_new(command)
 
-    async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
+    async def _apply_version(
+        self, state: BucketState, sent: SentVersion, *, overtakes: bool
+    ) -> Result:
         if sent.is_kept and not await self._drop_hidden_copy(state.name, sent):
             return Result.WANTED
         target = await self._context.index.look_up(
@@ -458,6 +464,7 @@ class IncomingChanges:
             upload_key=upload_name(metadata) if sent.upload_id else "",
             winner=sent.winner,
             bucket=state,
+            overtakes=overtakes,
         )
         if bucket_id is not None:
             command = in_bucket(command, bucket_id)

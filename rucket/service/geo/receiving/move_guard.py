@@ -1,4 +1,4 @@
-"""Keeps the source of a move until this region has the replacement. Performs no I/O.
+"""Keeps the source of a move or copy until this region has the replacement. Performs no I/O.
 
 ::
 
@@ -22,7 +22,7 @@ from rucket.model.records import NULL_VERSION, ObjectMetadata
 from rucket.state.regions.causality import is_newer
 from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import find_bucket
-from rucket.state.versions.moves import moves_in, stored_moves
+from rucket.state.versions.moves import link_of, moves_in, stored_move
 from rucket.state.versions.object_versions import arrival_hlc, find_version
 from rucket.state.versions.tombstones import find_conflict, find_tombstone
 
@@ -51,7 +51,7 @@ def awaited_moves(
         location: The row's bucket name and key.
         horizon_hlc: Returns the purge horizon, behind which an absent version has been deleted.
     """
-    awaited = list(_unfinished(snapshot, moves_in(row.move), horizon_hlc))
+    awaited = list(_unfinished(snapshot, moves_in(link_of(row)), horizon_hlc))
     if isinstance(row, ObjectMetadata) and row.is_null_version:
         # Objects that have swapped their names would wait for each other.
         overwritten = _unfinished(snapshot, _moves_from(snapshot, location), horizon_hlc)
@@ -113,8 +113,7 @@ def _last_move(snapshot: Snapshot, move: Move) -> Move:
 def _next_move(snapshot: Snapshot, move: Move) -> Move | None:
     if _is_stored(snapshot, move):
         return None
-    moves = stored_moves(snapshot, move.bucket_name, move.key)
-    return next((each for each in moves if each.source == move.version), None)
+    return stored_move(snapshot, move.bucket_name, move.key, move.version)
 
 
 def _is_stored(snapshot: Snapshot, move: Move) -> bool:

@@ -44,6 +44,7 @@ from rucket.service.geo.progress.pending import PendingVersion
 from rucket.service.geo.receiving.move_guard import awaited_moves
 from rucket.service.identity.key_wrapping import export_entity, has_secret
 from rucket.service.identity.sealed_secrets import sealer_of
+from rucket.state.buckets.incarnations import former_names
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -66,7 +67,9 @@ from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.users.legacy_users import with_receipts
 from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
 from rucket.state.users.user_view import is_converted
+from rucket.state.versions.copies import without_copies
 from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import conflict_winner
 
 if TYPE_CHECKING:
@@ -159,14 +162,22 @@ class OutgoingBatch(NamedTuple):
             raise RegionRejectedError("the other region waits for a move that was not reported")
         move = sent.awaited[0]
         reason = (
-            f"the object was moved to {move.bucket_name}/{move.key}, which must arrive first. If "
-            "no region has that object, move or delete the old name in the receiving region. In a "
-            "versioned bucket, copy the data if you need it, and delete the moved version by its ID"
+            f"the object was moved or copied to {move.bucket_name}/{move.key}, which must arrive "
+            "first. If no region has that object, move or delete the old name in the receiving "
+            "region. In a versioned bucket, copy the data if you need it, and delete the moved "
+            "version by its ID"
         )
         if isinstance(sent, SentVersion):
             return self.as_pending(index, reason)
         return PendingVersion(
-            0, sent.bucket_name, sent.key, move.version, 0, reason, is_removal=True
+            0,
+            sent.bucket_name,
+            sent.key,
+            move.version,
+            0,
+            reason,
+            is_removal=True,
+            removed=sent.version,
         )
 
     def is_small(self, index: int) -> bool:
@@ -250,6 +261,7 @@ class OutgoingChanges:
                 count += 1
                 if builder.size_bytes > BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
+            builder.add_name_winners(snapshot)
             buckets = tuple(builder.buckets.values())
             pending = pending_changes(
                 snapshot,
@@ -412,6 +424,8 @@ class _BatchBuilder:
         self.contents.append(content)
         self.sources.append(source)
         self.size_bytes += ROW_SIZE_BYTES
+        if isinstance(sent, SentVersion | SentRemoval):
+            self.size_bytes += sum(ROW_SIZE_BYTES + 2 * len(each.key) for each in sent.awaited[1:])
         if content is not None and size_of(content) <= self._data_size_bytes_max:
             self.size_bytes += size_of(content)
 
@@ -427,13 +441,15 @@ class _BatchBuilder:
                     return  # The bucket was deleted or renamed, which is replicated separately.
                 bucket, origin = self._bucket_index(state), self._origin
                 for metadata, content in find_changed_versions(snapshot, change):
+                    if self._region and overtaking_deletion(metadata) is not None:
+                        continue  # Only this region and its backups keep such data.
                     version_content = None if metadata.is_delete_marker else content
                     version_ref = change.bucket_name, change.key, name_of(metadata)
                     winner = conflict_winner(snapshot, *version_ref)
                     sent = SentVersion(
                         bucket,
                         change.key,
-                        metadata,
+                        without_copies(metadata),
                         winner=winner,
                         former_names=change.former_names,
                         origin="" if origin is None else origin or metadata.home_region,
@@ -481,6 +497,17 @@ class _BatchBuilder:
             self._add(
                 SentVersion(self._bucket_index(state), change.key, each, is_acl_only=True), source
             )
+
+    def add_name_winners(self, snapshot: Snapshot) -> None:
+        """Adds the buckets that have taken the names of the batch's renamed buckets.
+
+        A receiver that still has such a bucket under its former name must rename it first.
+        Otherwise, it would create a second bucket, without the deletions of the first.
+        """
+        for name in [name for state in self.buckets.values() for name in former_names(state)]:
+            winner = self._state(snapshot, name)
+            if winner is not None and winner.bucket is not None and not winner.removed:
+                self._bucket_index(winner)
 
     def _state(self, snapshot: Snapshot, name: str) -> BucketState | None:
         return self.buckets.get(name) or bucket_state(snapshot, name)

@@ -18,7 +18,7 @@ Otherwise, one new user would stop all objects behind a large transfer.
 A deletion waits for all versions, because any of them may be a copy of the deleted data. There are
 two exceptions, without which common workloads would need a round trip for each object. The source
 of a rename waits only for that rename. A key that is deleted and written again does not wait for
-other keys that are rewritten in the same way.
+other keys that are rewritten in the same way, unless the server has copied the deleted object.
 """
 
 from __future__ import annotations
@@ -32,9 +32,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.ports.index import read_ahead
 from rucket.service.geo.sending.outgoing import size_of
 from rucket.state.access.access_effects import attribute_may_grant
-from rucket.state.changes import BucketChange, RemovalChange, VersionChange, find_changed_versions
+from rucket.state.changes import (
+    BucketChange,
+    RemovalChange,
+    VersionChange,
+    find_changed_versions,
+    find_removal,
+)
 from rucket.state.regions.causality import change_timestamps
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.moves import link_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,6 +71,7 @@ class Planned(NamedTuple):
         size_bytes: The stored size of a version's data.
         may_grant: Whether an update may widen an ACL or release a lock.
         was_deleted: Whether a bucket with this name has ever been deleted.
+        has_copies: Whether a deletion has links (`rucket.state.versions.copies`).
     """
 
     change: Change
@@ -73,6 +81,7 @@ class Planned(NamedTuple):
     size_bytes: int = 0
     may_grant: bool = False
     was_deleted: bool = False
+    has_copies: bool = False
 
 
 def plan(snapshot: Snapshot, changes: Sequence[Change]) -> list[Planned]:
@@ -90,7 +99,9 @@ def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
         return Planned(change, Kind.IDENTITY)
     name, keys = change.bucket_name, [(change.bucket_name, change.key)]
     if isinstance(change, RemovalChange):
-        return Planned(change, Kind.DELETION, name, tuple(keys))
+        removal = find_removal(snapshot, change)
+        has_copies = change.move is None and removal is not None and removal[1].move is not None
+        return Planned(change, Kind.DELETION, name, tuple(keys), has_copies=has_copies)
     if not (versions := find_changed_versions(snapshot, change)):
         return None
     keys += [(name, key) for key, _ in change.former_names]
@@ -103,7 +114,8 @@ def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
         for attribute, hlc in change_timestamps(metadata).items()
     )
     size_bytes = sum(size_of(each) for _, each in versions)
-    return Planned(change, kind, name, tuple(keys), size_bytes, may_grant)
+    has_copies = change.move is None and any(link_of(metadata) for metadata, _ in versions)
+    return Planned(change, kind, name, tuple(keys), size_bytes, may_grant, has_copies=has_copies)
 
 
 @dataclass(slots=True, eq=False)
@@ -117,6 +129,7 @@ class Entry[M]:
         is_independent: Whether a deletion is known not to follow a copy of its data.
         is_rewrite: Whether a new version has had to wait for an earlier change to its key.
         is_ahead: Whether the other region has reported a timestamp in its future.
+        overtakes: Whether a deletion was released before an earlier version had arrived.
         open_count: The number of unfinished requests and transfers. It is 0 until the release.
     """
 
@@ -127,6 +140,7 @@ class Entry[M]:
     is_independent: bool = False
     is_rewrite: bool = False
     is_ahead: bool = False
+    overtakes: bool = False
     open_count: int = 0
 
 
@@ -242,10 +256,13 @@ class SendOrder[M]:
             may_follow_copy = planned.kind is Kind.DELETION and not entry.is_independent
             if not is_blocked and may_follow_copy and planned.keys[0] not in sources:
                 is_rewritten = last_writes.get(planned.keys[0], -1) > index
+                may_pass_rewrites = is_rewritten and not planned.has_copies
                 is_blocked = any(
-                    each.has_plain_version if is_rewritten else each.has_version
+                    each.has_plain_version if may_pass_rewrites else each.has_version
                     for each in (before, in_sequence)
                 )
+            if not is_blocked and planned.kind is Kind.DELETION:
+                entry.overtakes = before.has_version or in_sequence.has_version
             if not is_blocked and planned.kind is Kind.NEW_VERSION:
                 versions.append(entry)
             elif not is_blocked:

@@ -75,7 +75,7 @@ async def put_metadata(request: S3Request, context: ServiceContext) -> S3Respons
     headers, user_metadata = _content_headers(requested), _user_metadata(requested)
 
     def plan(snapshot: Snapshot) -> Rewrite:
-        bucket, source, content, _ = readable_source(snapshot, request)
+        bucket, source, content, *_ = readable_source(snapshot, request)
         changed = msgspec.structs.replace(
             source, content_headers=headers, user_metadata=user_metadata
         )

@@ -18,7 +18,7 @@ from rucket.model.errors import (
     PreconditionFailed,
     S3Error,
 )
-from rucket.model.records import Move, VersionName
+from rucket.model.records import CopiedVersion, Move, VersionName
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
 from rucket.service.geo.requests.global_moves import prepare_global_move
@@ -180,11 +180,13 @@ class _Transfer:
                 "delete that object first."
             )
         check_keeps_null_version(snapshot, bucket, self._key)
-        moved_from = None
-        if self._is_move and self._is_replicated:
-            location = source_bucket.name, self._read.source.key
+        location = source_bucket.name, self._read.source.key
+        moved_from = copied_from = None
+        if not self._is_move:
+            copied_from = CopiedVersion(*location, name_of(source))
+        elif self._is_replicated:
             moved_from = former_name(*location, name_of(source), bucket.name)
-        return source_bucket, source, Rewrite(bucket, metadata, content, moved_from)
+        return source_bucket, source, Rewrite(bucket, metadata, content, moved_from, copied_from)
 
     def _new_encryption_headers(self, bucket: BucketInfo) -> dict[str, str]:
         """Describes the encryption that replaces the source's encryption, if there is one."""
@@ -224,6 +226,7 @@ class _Transfer:
             plan_copy,
             condition,
             encryption,
+            source_name=(self._read.source.bucket, self._read.source.key),
             pace=self._read.pace,
         )
         assert stored.name is not None, "a copy has a name"

@@ -66,6 +66,7 @@ async def copy_object(request: S3Request, context: ServiceContext) -> S3Response
         plan,
         write_condition(request.headers),
         await encryption_of_write(request, context, bucket),
+        source_name=(source_request.source.bucket, source_request.source.key),
         pace=source_request.pace,
     )
     if stored.same_data_as is not None and stored.name is not None:

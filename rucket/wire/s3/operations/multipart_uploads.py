@@ -148,7 +148,8 @@ async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Res
         source_request.check(source, span.size_bytes)
         return span
 
-    plan = PartPlan(name, part_number, select, lambda: ComputedChecksum(algorithm))
+    source_name = source_request.source.bucket, source_request.source.key
+    plan = PartPlan(name, part_number, select, lambda: ComputedChecksum(algorithm), source_name)
     encryption = encryption_of_read(request, context)
     stored = await copy_part(context, source_request.find, plan, encryption, source_request.pace)
     headers = [

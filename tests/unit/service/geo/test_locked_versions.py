@@ -184,8 +184,8 @@ async def test_a_locked_null_version_survives_a_region_without_versioning(sites,
     for bucket in (eu, us, ap):
         assert name_of(bucket.find(NULL_VERSION)) == version
         assert kept_by_lock(bucket) == ["key"]
-        conflicts = conflicts_of(bucket.site.index, b"", 9)
-        hidden = [each.metadata.etag for _, each in conflicts if each.is_hidden]
+        conflicts = [each.metadata for _, each in conflicts_of(bucket.site.index, b"", 9)]
+        hidden = [each.etag for each in conflicts if name_of(each) in bucket.hidden()]
         assert hidden == (["newer"] if way == "put" else [])
 
 

@@ -7,7 +7,7 @@ network partition. All regions then converge by these rules:
   write wins. A bucket with Object Lock always has versioning enabled.
 - Buckets created in two regions with the same name and owner become a single bucket. If the owners
   differ, the older bucket keeps the name. The newer bucket is renamed to NAME-REGION and keeps its
-  objects.
+  objects and its deletions (`rucket.state.versions.renamed_history`).
 - A deleted bucket stays deleted, unless it had objects that the deleting region had not seen. The
   bucket is then restored in all regions. If it was recreated in the meantime, those objects appear
   in the new bucket. The new bucket's settings apply, except that Object Lock and later revocations
@@ -86,6 +86,7 @@ from rucket.state.rows import (
 from rucket.state.rules import bucket_rules
 from rucket.state.rules.bucket_rules import remove_empty_bucket
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
+from rucket.state.versions.renamed_history import carry_over_history
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -539,6 +540,7 @@ def _resolve_name_conflict(
     if (ours.created_hlc, ours.owner_id) < (theirs.created_hlc, theirs.owner_id):
         return Committed(hlc)  # The other region renames its bucket when it receives this state.
     old_name, name = ours.name.encode(), _free_name(ours, transaction)
+    carry_over_history(transaction, ours, name, hlc)
     transaction.delete(Table.BUCKETS, old_name)
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(ours.owner_id) + old_name)
     delete_bucket_registers(transaction, ours.name)

@@ -31,6 +31,7 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes as comparison
 from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
+from rucket.service.geo.permissions.reported_positions import REPORTED, was_reported
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.full_sync import FullSync
@@ -45,6 +46,7 @@ from rucket.service.geo.progress.stream_notes import (
     TAKEN_OVER,
     LaneProgress,
 )
+from rucket.service.geo.receiving import kept_data
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.identity import resealing
@@ -67,6 +69,7 @@ from rucket.state.regions.removals import (
 )
 from rucket.state.rows import BUCKET, JOINED_REGION_NAME, ordered, prefix_end
 from rucket.state.rules.stream_rules import highest_received_hlc, update_stream
+from rucket.state.versions.overtaking_deletions import LAST_KEPT
 from tests.golden.values import HLC, ID
 from tests.unit.fakes import SETTINGS, FakeClock, FakeIndex, FakeRandom, Node
 
@@ -561,5 +564,23 @@ KINDS_OF_NOTES = (
         "s",
         lambda r: resealing.SUCCESSOR["0a"].store(r.index, "0b"),
         lambda r: resealing.successors(r.index),
+    ),
+    Kind(
+        "kept-data",
+        "last/",
+        lambda r: LAST_KEPT["eu"].store(r.index, HLC),
+        lambda r: kept_data.has_kept_data(r.index, "eu"),
+    ),
+    Kind(
+        "kept-data",
+        "settled/",
+        lambda r: r.store("kept-data", kept_data.SETTLED["eu"].update(HLC)),
+        lambda r: kept_data.SETTLED["eu"].read(r.index),
+    ),
+    Kind(
+        "grant-positions",
+        "at/",
+        lambda r: r.store("grant-positions", REPORTED[(2**64 - 1 - HLC).to_bytes(8)].update(7)),
+        lambda r: was_reported(r.index, StreamPosition(7, HLC)),
     ),
 )

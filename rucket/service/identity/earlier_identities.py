@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, cast, override
 
 from rucket.model.errors import AccessDenied
 from rucket.ports.index import IndexReader
 from rucket.state.grants.disputed_rows import DisputedRows, disputed_values
-from rucket.state.grants.earlier_rows import NOW_HLC, EarlierRows, ReplacedRows
+from rucket.state.grants.earlier_rows import NOW_HLC, EarlierRows, ReplacedRows, Timeline
+from rucket.state.grants.grant_index import GrantIndex, derived_entries
 from rucket.state.grants.ordering import EARLIER_STATES_MAX
 
 if TYPE_CHECKING:
@@ -48,9 +50,11 @@ def in_earlier_states[T](
     """
     if isinstance(snapshot, EarlierRows):
         return []
-    replaced = context.identities.get(snapshot, "replaced-rows", ReplacedRows)
+    index = GrantIndex(snapshot, context.identities.get(snapshot, "grant-index", derived_entries))
+    timeline = partial(context.identities.get, snapshot, "grant-timeline", Timeline)
+    replaced = ReplacedRows(snapshot, index, timeline)
     disputed = context.identities.get(snapshot, "disputed-values", disputed_values)
-    if not replaced.ends and not disputed:
+    if replaced.is_empty and not disputed:
         return []
     results: list[tuple[T, int]] = []
     choices: list[Choice] = [frozenset()]

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"
 SHARED_SETTINGS: Final = b"shared_settings"
 PENDING_GRANT_PREFIX: Final = b"held-grant/"
+GRANT_INDEX_PREFIX: Final = b"held-grant-index/"
 SETTING_CONFLICT_PREFIX: Final = b"setting-conflict/"
 
 WATCHED_TABLES: Final = frozenset(
@@ -103,7 +104,7 @@ def _describes_membership(table: Table, key: bytes) -> bool:
 def _affects_authorization(table: Table, key: bytes, kinds: Mapping[int, EntityKind[Any]]) -> bool:
     if table is Table.META:
         return key in (CLUSTER_VERSION, SHARED_SETTINGS) or key.startswith(
-            (PENDING_GRANT_PREFIX, SETTING_CONFLICT_PREFIX)
+            (PENDING_GRANT_PREFIX, GRANT_INDEX_PREFIX, SETTING_CONFLICT_PREFIX)
         )
     if table is Table.ENTITIES and key:
         return kinds[key_of_entity_row(key).kind].affects_authorization

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.ports.index import Table
-from rucket.state.grants.pending_grants import AwaitedChange, pending_grants, relayed_grants
+from rucket.state.grants.grant_index import Watch
+from rucket.state.grants.pending_grants import AwaitedChange, relayed_grants
 from rucket.state.regions.entities import key_of_entity_row
 from rucket.state.regions.setting_requests import BUCKET_SETTING, FIRST_KEY, Setting, requests_for
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from rucket.model.grant_order import DeliveryProgress
-    from rucket.model.records import AccessKey, StreamPosition
-    from rucket.model.setting_requests import Dependencies
+    from rucket.model.records import AccessKey
+    from rucket.model.setting_requests import Dependencies, Dependency
     from rucket.ports.index import Snapshot
     from rucket.state.grants.pending_grants import PendingGrant
 
@@ -84,22 +85,43 @@ def regions_behind(
     # A restored region has no progress until a peer has updated its objects.
     behind = [name for name, each in progress.items() if not each.hlc and change.region != local]
     for name, dependency in needed.items():
-        overwrites = {
-            bucket or scope: hlc
-            for scope, hlc in dependency.overwrites.items()
-            if "" in (scope, bucket) or scope == bucket
-        }
+        watches = _watches(name, dependency, bucket)
         if name in progress:
-            is_behind = progress[name].removals_hlc(bucket) < dependency.removal_hlc or any(
-                progress[name].complete_hlc(scope) < hlc for scope, hlc in overwrites.items()
-            )
+            is_behind = any(each.reached_hlc(progress[name]) < each.hlc for each in watches)
         else:  # A region that has received nothing from a peer has none of its outdated objects.
             received = stream_position(snapshot, REMOTE_LOG_PREFIX + name)
-            hlc = max([dependency.removal_hlc, *overwrites.values()])
-            is_behind = received is not None and received.hlc < hlc
+            is_behind = received is not None and received.hlc < max(each.hlc for each in watches)
         if is_behind:
             behind.append(name)
     return behind
+
+
+def unreached_watch(
+    change: AwaitedChange, bucket: str, progress: Mapping[str, DeliveryProgress], local: str
+) -> Watch | None:
+    """Returns a point before which no report can release a change, if there is one."""
+    watches = (
+        watch
+        for name, dependency in (change.dependencies or {}).items()
+        if name != local and name in progress and not change.is_lost
+        for watch in _watches(name, dependency, bucket)
+    )
+    return next((it for it in watches if it.reached_hlc(progress[it.region]) < it.hlc), None)
+
+
+def _watches(region: str, dependency: Dependency, bucket: str) -> list[Watch]:
+    overwrites = {
+        bucket or scope: hlc
+        for scope, hlc in dependency.overwrites.items()
+        if "" in (scope, bucket) or scope == bucket
+    }
+    return [
+        Watch(region, bucket, needs_all_writes=False, hlc=dependency.removal_hlc),
+        *(
+            Watch(region, scope, needs_all_writes=True, hlc=hlc)
+            for scope, hlc in overwrites.items()
+        ),
+    ]
 
 
 def narrowed(change: AwaitedChange, newer: AwaitedChange) -> AwaitedChange:
@@ -111,14 +133,3 @@ def narrowed(change: AwaitedChange, newer: AwaitedChange) -> AwaitedChange:
     if change.dependencies is not None and not change.is_lost:
         reachable = {name: each for name, each in change.dependencies.items() if name in reachable}
     return AwaitedChange(change.hlc, newer.region, dependencies=reachable)
-
-
-def awaited_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
-    """Returns the newest position in a region's log on which a pending grant depends."""
-    positions = [
-        change.dependencies[region].position
-        for grant in pending_grants(snapshot).values()
-        for change in grant.awaited
-        if not change.is_lost and change.dependencies and region in change.dependencies
-    ]
-    return max(positions, key=lambda each: each.hlc, default=None)

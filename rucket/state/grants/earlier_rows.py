@@ -7,7 +7,8 @@ merges never existed, and would refuse requests that every real state allowed.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
+from functools import cache
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final, override
 
@@ -22,7 +23,10 @@ from rucket.state.rows import USER
 from rucket.state.users.user_view import is_converted
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.index import FullRow, Row
+    from rucket.state.grants.grant_index import GrantIndex
 
 NOW_HLC: Final = 2**64
 """Selects the current state in `EarlierRows`."""
@@ -31,17 +35,13 @@ _OLDEST_HLC: Final = 1
 """Selects the state that lacks the whole merge of every pending grant."""
 
 
-class ReplacedRows:
-    """The earlier values of the identity rows.
+class Timeline:
+    """The order of the pending changes to identities.
 
     Attributes:
         awaited: The timestamps of the pending changes, in ascending order.
         ends: The timestamps at which the earlier states ended, in ascending order. A state during
             which its region changed no object protects no object, and is left out.
-        values: For each row, the pending timestamps of each grant that replaced it and the replaced
-            value, in the order of the merges.
-        restores_records: Whether a state includes the groups and policies that were deleted
-            after its end. Earlier cluster versions do not keep all their values.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
@@ -52,19 +52,51 @@ class ReplacedRows:
         # A merge can also contain changes that precede the first pending change.
         self.ends = [_OLDEST_HLC, self.awaited[0]] if changes else []
         self.ends += [new.hlc for old, new in pairwise(changes) if not new.directly_follows(old)]
-        self.values: dict[tuple[Table, bytes], list[tuple[set[int], bytes | None]]] = {}
-        for grant in grants:
-            pending = {each.hlc for each in grant.awaited}
-            for row in grant.rows:
-                history = self.values.setdefault((row.table, row.key), [])
-                history.append((pending, row.value))
-        self._sorted = sorted(self.values)
-        self.restores_records = bool(changes) and cluster_version(snapshot) >= GRANT_TIMES_VERSION
+
+
+class ReplacedRows:
+    """The earlier values of the identity rows.
+
+    Args:
+        timeline: Reads all grants, so it is called only for an identity with a pending change.
+
+    Attributes:
+        is_empty: Whether no change to an identity is pending.
+        restores_records: Whether a state includes the groups and policies that were deleted
+            after its end. Earlier cluster versions do not keep all their values.
+    """
+
+    def __init__(
+        self, snapshot: Snapshot, index: GrantIndex, timeline: Callable[[], Timeline]
+    ) -> None:
+        self._index = index
+        self.timeline = cache(timeline)
+        self.is_empty = not index.has_identity_grants
+        self.restores_records = (
+            not self.is_empty and cluster_version(snapshot) >= GRANT_TIMES_VERSION
+        )
+
+    def history(self, table: Table, key: bytes) -> list[tuple[set[int], bytes | None]]:
+        """Returns the pending timestamps and the replaced value of each grant that changed a row.
+
+        The list is in the order of the merges.
+        """
+        return [
+            ({each.hlc for each in grant.awaited}, row.value)
+            for grant in self._index.of_rows([(table, key)]).values()
+            for row in grant.rows
+            if (row.table, row.key) == (table, key)
+        ]
+
+    def is_any_pending(self, timestamps: set[int]) -> bool:
+        """Returns whether a change to an identity with one of these timestamps is pending."""
+        return any(each.rows for each in self._index.awaiting(timestamps).values())
 
     def end_before(self, hlc: int) -> int | None:
         """Returns the end of the newest state that lacks the change with this timestamp."""
-        count = bisect_right(self.ends, hlc)
-        return self.ends[count - 1] if count else None
+        ends = self.timeline().ends if hlc else []
+        count = bisect_right(ends, hlc)
+        return ends[count - 1] if count else None
 
     def start_of(self, hlc: int) -> int:
         """Returns the start of the state in which the change with this timestamp was made.
@@ -72,14 +104,13 @@ class ReplacedRows:
         Only a pending change starts a state, because the time before any other change is not
         checked separately.
         """
-        count = bisect_right(self.awaited, hlc)
-        return self.awaited[count - 1] if count else _OLDEST_HLC
+        awaited = self.timeline().awaited
+        count = bisect_right(awaited, hlc)
+        return awaited[count - 1] if count else _OLDEST_HLC
 
     def keys_between(self, table: Table, start: bytes, stop: bytes | None) -> list[bytes]:
         """Returns the keys in a range that have earlier values."""
-        first = bisect_left(self._sorted, (table, start))
-        end = bisect_left(self._sorted, (table + 1, b"") if stop is None else (table, stop))
-        return [key for _, key in self._sorted[first:end]]
+        return [] if self.is_empty else self._index.replaced_keys(table, start, stop)
 
 
 class EarlierRows(Snapshot):
@@ -100,7 +131,7 @@ class EarlierRows(Snapshot):
 
     def is_any_pending(self, timestamps: set[int]) -> bool:
         """Returns whether a change with one of these timestamps is pending in the current state."""
-        return not timestamps.isdisjoint(self._replaced.awaited)
+        return self._replaced.is_any_pending(timestamps)
 
     @override
     def get(self, table: Table, key: bytes) -> bytes | None:
@@ -114,7 +145,7 @@ class EarlierRows(Snapshot):
 
     def _stored(self, table: Table, key: bytes) -> bytes | None:
         current = self.current.get(table, key)
-        history = self._replaced.values.get((table, key), [])
+        history = self._replaced.history(table, key)
         entities = [
             ENTITY.decode(value) if table is Table.ENTITIES and value else None
             for value in (*(value for _, value in history[1:]), current)
@@ -131,8 +162,9 @@ class EarlierRows(Snapshot):
                 return before
         if (entity := entities[-1]) is not None and self._replaced.restores_records:
             # Such a revocation is never pending, but usually follows a pending replacement.
-            is_recent = entity.newest_hlc >= self._replaced.awaited[0]
-            if is_recent and deletes_record(entity) and not self._includes(entity.newest_hlc):
+            hlc = entity.newest_hlc
+            is_recent = deletes_record(entity) and hlc >= self._replaced.timeline().awaited[0]
+            if is_recent and not self._includes(hlc):
                 return None
         return current
 

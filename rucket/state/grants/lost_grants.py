@@ -14,7 +14,8 @@ from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.ports.index import Table
 from rucket.state.access.access_effects import may_grant, revokes
 from rucket.state.credentials import service_keys
-from rucket.state.grants.pending_grants import AwaitedChange, pending_grants
+from rucket.state.grants.grant_index import GrantIndex
+from rucket.state.grants.pending_grants import AwaitedChange
 from rucket.state.iam import kinds, user_facts
 from rucket.state.regions.entities import ENTITY, find_entity
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
@@ -44,10 +45,8 @@ def document_timestamps(state: BucketState | None, names: Iterable[str]) -> set[
 def has_lost_grant(snapshot: Snapshot, bucket: BucketInfo, name: str) -> bool:
     """Returns whether a bucket's document stays out of effect until a client sets it again."""
     return EARLIER_ACCESS in bucket.configurations and any(
-        grant.bucket == bucket.name
-        and name in grant.documents
-        and any(each.is_lost for each in grant.awaited)
-        for grant in pending_grants(snapshot).values()
+        name in grant.documents and any(each.is_lost for each in grant.awaited)
+        for grant in GrantIndex(snapshot).of_buckets([bucket.name]).values()
     )
 
 

@@ -54,14 +54,17 @@ from rucket.state.commands import (
     MergeVersion,
     NoteStream,
     PutBucketConfiguration,
+    RaiseClusterVersion,
     SettingCommand,
 )
 from rucket.state.grants.dependencies import (
     first_key_hlcs,
     narrowed,
     still_awaited,
+    unreached_watch,
     with_dependencies,
 )
+from rucket.state.grants.grant_index import GrantIndex, index_grant, is_indexed
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,
@@ -87,7 +90,7 @@ from rucket.state.replay_versions import (
     RESTRICTIONS_VERSION,
 )
 from rucket.state.rows import ACCESS_KEY, BUCKET, Codec, find_bucket
-from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.bucket_merging import bucket_state, joined_region_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -145,8 +148,11 @@ def update_pending_grants(
             record_requests(command, hlc, replaced, transaction)
         ended = update_conflicts(replaced, transaction)
         buckets |= {each.owner for each in ended if each.kind == BUCKET_SETTING}
-    if reports_progress(command):
-        buckets |= _release(transaction)
+    if isinstance(command, RaiseClusterVersion):
+        for key, grant in pending_grants(transaction).items():
+            _index(key, grant, transaction)
+    if isinstance(command, NoteStream) and reports_progress(command):
+        buckets |= _release(command, transaction)
     elif isinstance(command, _MERGES):
         _record(command, hlc, replaced, transaction)
     elif isinstance(command, SettingCommand) and dependencies is not None:
@@ -178,6 +184,26 @@ def _add(key: bytes, grant: PendingGrant, transaction: Transaction) -> None:
     pending = _with_progress(grant, reported_progress(transaction), transaction)
     if pending.awaited:
         transaction.put(Table.META, key, PENDING_GRANT.encode(pending))
+        _index(key, pending, transaction)
+
+
+def _index(key: bytes, grant: PendingGrant, transaction: Transaction) -> None:
+    progress, local = reported_progress(transaction), joined_region_name(transaction)
+    watches = [unreached_watch(each, grant.bucket, progress, local) for each in grant.awaited]
+    index_grant(transaction, key, grant, watches)
+
+
+def _delete(key: bytes, transaction: Transaction) -> None:
+    transaction.delete(Table.META, key)
+    index_grant(transaction, key, None, ())
+
+
+def _is_selective(snapshot: Snapshot) -> bool:
+    """Returns whether a command needs only the grants that the index finds for it.
+
+    Any change can replace a lost change, and the result depends on all other grants.
+    """
+    return is_indexed(snapshot) and not GrantIndex(snapshot).has_lost_grants
 
 
 def _hold_ended_disputes(
@@ -291,9 +317,17 @@ def _with_progress(
     return msgspec.structs.replace(grant, awaited=tuple(awaited))
 
 
-def _release(transaction: Transaction) -> set[str]:
+def _release(report: NoteStream, transaction: Transaction) -> set[str]:
     """Releases the grants that need not wait any longer, and returns their buckets."""
-    progress, stored = reported_progress(transaction), pending_grants(transaction)
+    progress = reported_progress(transaction)
+    relays = report.notes if report.name == RELAYS.stream else ()
+    reports_loss = any(each.is_final for each in progress.values()) or any(
+        RELAYS.codec.decode(each.value).is_lost for each in relays if each.value is not None
+    )
+    if _is_selective(transaction) and not reports_loss:
+        stored = GrantIndex(transaction).releasable(progress)
+    else:
+        stored = pending_grants(transaction)
     updated = {key: _with_progress(grant, progress, transaction) for key, grant in stored.items()}
     return _store(stored, updated, transaction)
 
@@ -311,7 +345,13 @@ def _override(
     Args:
         change: The command's own dependencies. The earlier values still wait for these regions.
     """
-    stored, updated = pending_grants(transaction), {}
+    if _is_selective(transaction):
+        index = GrantIndex(transaction)
+        names = [command.bucket_name] if isinstance(command, PutBucketConfiguration) else []
+        stored = index.of_rows(replaced) | index.of_buckets(names)
+    else:
+        stored = pending_grants(transaction)
+    updated = {}
     for key, grant in stored.items():
         documents = dict(grant.documents)
         if isinstance(command, PutBucketConfiguration) and command.bucket_name == grant.bucket:
@@ -360,21 +400,23 @@ def _store(
         grants = remaining(keeps_deleted=True)
     for key, grant in grants.items():
         if not grant.awaited or not (grant.documents or grant.rows):
-            transaction.delete(Table.META, key)
+            _delete(key, transaction)
             buckets.add(grant.bucket)
-        elif grant != stored[key]:
+            continue
+        if grant != stored[key]:
             transaction.put(Table.META, key, PENDING_GRANT.encode(grant))
+        _index(key, grant, transaction)
     return buckets - {""}
 
 
 def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> None:
     """Copies replaced documents into the rows of their buckets, where every request finds them."""
-    grants = pending_grants(transaction)
+    index = GrantIndex(transaction)
     for name in names:
-        pending = {key: grant for key, grant in grants.items() if grant.bucket == name}
+        pending = index.of_buckets([name])
         if (bucket := find_bucket(transaction, name)) is None:
             for key in pending:
-                transaction.delete(Table.META, key)
+                _delete(key, transaction)
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import DeliveryProgress, PendingSummary
+from rucket.model.grant_order import DeliveryProgress
 from rucket.model.records import Hlc, Record
 from rucket.model.setting_requests import Dependencies  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 
 _HLC_SIZE_BYTES: Final = 8
+_RELAYS_PER_SCAN: Final = 100
 
 
 class AwaitedChange(Record, frozen=True):
@@ -107,12 +108,6 @@ def pending_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, 
     return {key: PENDING_GRANT.decode(value) for key, value in rows}
 
 
-def pending_summary(snapshot: Snapshot) -> PendingSummary:
-    """Counts the pending grants, including those whose earlier changes were lost."""
-    timestamps = [grant.awaited[0].hlc for grant in pending_grants(snapshot).values()]
-    return PendingSummary(len(timestamps), min(timestamps, default=0))
-
-
 def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
     """Returns the last report of each region. Regions of earlier releases send no reports."""
     return {region.decode(): each for region, each in PROGRESS.scan(snapshot, sys.maxsize).items()}
@@ -121,6 +116,21 @@ def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
 def relay(hlc: int, region: str) -> Note[RelayedGrant, None]:
     """Returns the note which records that a change is pending in a region."""
     return RELAYS[hlc.to_bytes(_HLC_SIZE_BYTES) + region.encode()]
+
+
+def relays_between(
+    snapshot: Snapshot, region: str, from_hlc: int, next_hlc: int
+) -> dict[int, RelayedGrant]:
+    """Returns a peer's pending changes that a page of `PendingChanges` covers."""
+    found, after = dict[int, RelayedGrant](), from_hlc.to_bytes(_HLC_SIZE_BYTES)
+    while page := RELAYS.scan(snapshot, _RELAYS_PER_SCAN, after):
+        for after, each in page.items():
+            hlc = int.from_bytes(after[:_HLC_SIZE_BYTES])
+            if 0 < next_hlc <= hlc:
+                return found
+            if after[_HLC_SIZE_BYTES:].decode() == region:
+                found[hlc] = each
+    return found
 
 
 def relayed_grants(

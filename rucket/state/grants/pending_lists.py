@@ -13,8 +13,9 @@ import msgspec
 from rucket.model.grant_order import EARLIER_ACCESS, PendingChanges
 from rucket.model.messages.region_messages import SentAccessKey, SentEntity, SentUser
 from rucket.ports.index import read_ahead
+from rucket.state.grants.grant_index import GrantIndex
 from rucket.state.grants.lost_grants import document_timestamps
-from rucket.state.grants.pending_grants import pending_grants, relayed_grants
+from rucket.state.grants.pending_grants import relayed_grants
 from rucket.state.rows import applied_position, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
 
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.grants.pending_grants import AwaitedChange, PendingGrant
 
-PAGE_SIZE: Final = 500
+PAGE_SIZE: Final = 20
 
 
 def pending_changes(
@@ -49,22 +50,37 @@ def pending_changes(
     timestamps = _timestamps_in(snapshot, buckets, changes)
     if not timestamps and page_from_hlc is None:
         return None
-    if not (grants := pending_grants(snapshot).values()):
+    index = GrantIndex(snapshot)
+    if not index.summary().count:
         return None
-    if page_from_hlc is not None:  # A page that omitted a timestamp would release its grant.
-        names = read_ahead(snapshot, sorted({each.bucket for each in grants} - {""}), bucket_state)
-        buckets = [state for name in names if (state := bucket_state(snapshot, name))]
-    awaited = _with_repetitions(grants, buckets)
-    lost = {each.hlc for each in awaited if each.is_lost}
-    waiting = {each.hlc for each in awaited if each.region or is_backup} - lost
-    direct = {hlc for (hlc, _), each in relayed_grants(snapshot).items() if not each.is_indirect}
-    indirect = ({each.hlc for each in awaited} & direct) - waiting - lost
     next_hlc = 0
-    if page_from_hlc is not None:
-        remaining = sorted(hlc for hlc in waiting | lost | indirect if hlc >= page_from_hlc)
+    grants = index.of_buckets(each.name for each in buckets)
+    if page_from_hlc is not None:  # A page that omitted a timestamp would release its grant.
+        grants = index.of_all_buckets()
+        names = read_ahead(
+            snapshot, sorted({each.bucket for each in grants.values()}), bucket_state
+        )
+        buckets = [state for name in names if (state := bucket_state(snapshot, name))]
+        repeated = (each.hlc for each in _with_repetitions(grants.values(), buckets))
+        remaining = sorted(
+            {*index.timestamps(page_from_hlc, PAGE_SIZE + 1)}.union(
+                hlc for hlc in repeated if hlc >= page_from_hlc
+            )
+        )
         timestamps.update(remaining[:PAGE_SIZE])
         next_hlc = remaining[PAGE_SIZE] if len(remaining) > PAGE_SIZE else 0
-    listed = [tuple(sorted(each & timestamps)) for each in (waiting, lost, indirect)]
+    grants |= index.awaiting(timestamps)
+    awaited = [
+        each for each in _with_repetitions(grants.values(), buckets) if each.hlc in timestamps
+    ]
+    lost = {each.hlc for each in awaited if each.is_lost}
+    waiting = {each.hlc for each in awaited if each.region or is_backup} - lost
+    indirect = {
+        hlc
+        for hlc in {each.hlc for each in awaited} - waiting - lost
+        if not all(each.is_indirect for each in relayed_grants(snapshot, hlc).values())
+    }
+    listed = [tuple(sorted(each)) for each in (waiting, lost, indirect)]
     if page_from_hlc is None and not any(listed):
         return None
     read_hlc = applied_position(snapshot)[1]

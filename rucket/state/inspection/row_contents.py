@@ -29,6 +29,7 @@ from rucket.ports.index import Table, preload
 from rucket.state import rows
 from rucket.state.access.authorization_epoch import (
     AUTHORIZATION_EPOCH,
+    GRANT_INDEX_PREFIX,
     PENDING_GRANT_PREFIX,
     SETTING_CONFLICT_PREFIX,
     SHARED_SETTINGS,
@@ -130,6 +131,9 @@ def extents_of(row: DecodedRow) -> tuple[Extent, ...]:
 
 
 def _meta(key: bytes, value: bytes) -> DecodedRow:
+    if key.startswith(GRANT_INDEX_PREFIX):
+        entry = key.removeprefix(GRANT_INDEX_PREFIX).hex()
+        return DecodedRow({"name": GRANT_INDEX_PREFIX.decode() + entry}, value)
     name = key.decode()
     if key == rows.APPLIED:
         sequence_number, hlc = _POSITION.unpack(value)

@@ -9,6 +9,7 @@ from rucket.jobs.regions.changes import read_changes
 from rucket.jobs.regions.restrictions.rescans import changed_settings, changed_versions
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.model.records import StreamPosition
+from rucket.service.geo.permissions.reported_positions import was_reported
 from rucket.service.geo.progress.stream_notes import LaneProgress
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange
 from rucket.state.rows import applied_position
@@ -146,6 +147,8 @@ class Outbox:
         This happens if the region has returned with old state, and has reused the record's number.
         """
         if announced.hlc <= self.announced_hlc:
+            return False
+        if self._index.read(lambda snapshot: was_reported(snapshot, announced)):
             return False
         number = announced.sequence_number
         if self._index.read(applied_position)[0] < number:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.messages.region_messages import BatchResponse
-from rucket.model.records import StreamPosition
 from rucket.model.setting_requests import Dependency
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.context import GatewayContext
+from rucket.service.geo.permissions.reported_positions import position_after
 from rucket.service.geo.permissions.unsent_writes import list_unsent_writes, unnoticed_overwrites
 from rucket.state.commands import MergeEntities
 from rucket.state.job_controls import PAUSED
@@ -41,10 +41,11 @@ async def local_dependency(
         overwrites = await context.index.query(unnoticed_overwrites, region, others.writes)
     # A version that has arrived since that query has become part of the last removal.
     with context.index.snapshot() as snapshot:
-        position = StreamPosition(*applied_position(snapshot))
         if own and not others.is_complete:
-            overwrites = {scope: position.hlc}
-        return Dependency(last_removal_hlc(snapshot, scope), position, overwrites)
+            overwrites = {scope: applied_position(snapshot)[1]}
+        removal_hlc = last_removal_hlc(snapshot, scope)
+    position = await position_after(context, max([removal_hlc, *overwrites.values()]))
+    return Dependency(removal_hlc, position, overwrites)
 
 
 async def report_dependency(

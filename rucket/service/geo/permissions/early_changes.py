@@ -33,7 +33,7 @@ from rucket.service.geo.permissions.ended_acls import with_acl_of
 from rucket.service.geo.permissions.grant_order import record_progress
 from rucket.state.buckets.incarnations import incarnations_before_deletion
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING, settings_in
-from rucket.state.grants.pending_grants import pending_summary
+from rucket.state.grants.grant_index import pending_summary
 from rucket.state.regions.causality import change_timestamps
 from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket

@@ -25,7 +25,8 @@ from rucket.service.geo.progress.stream_notes import (
     outdated_note,
 )
 from rucket.service.geo.progress.superseded import SupersededChanges
-from rucket.state.grants.dependencies import awaited_position, regions_behind
+from rucket.state.grants.dependencies import regions_behind
+from rucket.state.grants.grant_index import GrantIndex
 from rucket.state.grants.pending_grants import (
     PROGRESS,
     RELAYS,
@@ -33,6 +34,7 @@ from rucket.state.grants.pending_grants import (
     pending_grants,
     relay,
     relayed_grants,
+    relays_between,
     reported_progress,
 )
 from rucket.state.regions.removals import last_removal_hlc
@@ -59,7 +61,10 @@ def announced_position(snapshot: Snapshot, region: str) -> StreamPosition | None
     If a pending grant depends on a later position of that region, the result is that position.
     """
     progress = reported_progress(snapshot).get(region)
-    positions = None if progress is None else progress.announced, awaited_position(snapshot, region)
+    positions = (
+        None if progress is None else progress.announced,
+        GrantIndex(snapshot).awaited_position(region),
+    )
     return max((each for each in positions if each), key=lambda each: each.hlc, default=None)
 
 
@@ -180,9 +185,6 @@ async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
     lane_hlc = 0 if batch.order is None else batch.order.read_hlc
     if batch.pending is None and not lane_hlc:
         return
-    with context.index.snapshot() as snapshot:
-        relays = relayed_grants(snapshot)
-    stored = {hlc: each for (hlc, region), each in relays.items() if region == batch.region}
     pending = batch.pending or PendingChanges(0)
     # A backup has no name, and will never report that it has released a grant.
     listed = dict.fromkeys(pending.indirect, RelayedGrant(pending.read_hlc, is_indirect=True))
@@ -190,6 +192,10 @@ async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
         pending.waiting, RelayedGrant(pending.read_hlc, is_lost=not batch.region)
     )
     listed |= dict.fromkeys(pending.lost, RelayedGrant(pending.read_hlc, is_lost=True))
+    with context.index.snapshot() as snapshot:
+        page = pending.from_hlc, pending.next_hlc
+        stored = relays_between(snapshot, batch.region, *page) if lane_hlc else {}
+        stored |= {hlc: it for hlc in listed if (it := relay(hlc, batch.region).read(snapshot))}
     notes = [
         relay(hlc, batch.region).update(each)
         for hlc, each in listed.items()

@@ -24,10 +24,11 @@ from rucket.service.geo.progress.stream_notes import (
     WITHHELD,
     StreamState,
 )
+from rucket.service.geo.receiving.kept_data import has_kept_data, is_obsolete
 from rucket.service.geo.setting_conflicts import list_setting_conflicts
 from rucket.service.region_support import regions_behind
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.grants.pending_grants import pending_summary
+from rucket.state.grants.grant_index import pending_summary
 from rucket.state.rows import CONFLICT
 from rucket.state.rules.bucket_merging import joined_region_name
 
@@ -230,6 +231,8 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
         state = msgspec.structs.replace(state, reason=". ".join(filter(None, reasons)))
         streams[name] = AWAY.read(snapshot, stream), state, pending
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
+    if any(has_kept_data(snapshot, name) for name in settings.other_regions):
+        conflicts = [row for row in conflicts if not is_obsolete(snapshot, CONFLICT.decode(row[1]))]
     return _IndexState(
         bool(joined_region_name(snapshot)),
         len(conflicts),

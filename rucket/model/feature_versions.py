@@ -13,5 +13,6 @@ DELETION_ORDER_VERSION: Final = 10  # A deletion names its copies, and can keep 
 ENCRYPTED_COPIES_VERSION: Final = 10  # A part copy can encrypt an unencrypted upload.
 GRANT_INDEX_VERSION: Final = 10  # Pending grants have an index.
 HOME_DECISIONS_VERSION: Final = 10  # The home decides conditional writes unless a bucket opts out.
+WITHHELD_ITEMS_VERSION: Final = 10  # A region refuses the items that were created in its outage.
 WRAPPED_BACKUP_KEYS_VERSION: Final = 10  # The sealing keys of earlier backups are encrypted.
 SHARED_SETTINGS_VERSION: Final = 10  # The index records the settings that nodes must share.

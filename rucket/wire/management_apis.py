@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import (
     MethodNotAllowed,
 )
+from rucket.model.messages.confirmation_messages import DeletionRequest
 from rucket.service.authorization.admin_actions import require_network
-from rucket.service.geo.requests.setting_changes import one_change
 from rucket.service.geo.serving.gate import gate_of
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM
@@ -29,12 +29,13 @@ from rucket.wire.s3.protocol.body import (
     NO_BODY,
     read_small_body,
 )
+from rucket.wire.s3.protocol.operation import S3Response
+from rucket.wire.s3.protocol.setting_requests import serve_change
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
 if TYPE_CHECKING:
     from rucket.service.context import GatewayContext
     from rucket.wire.s3.exchange import Exchange
-    from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.sigv4.signature import SigningContext
 
 ADMIN_PATHS_WITHOUT_QUORUM = PATHS_WITHOUT_QUORUM | {admin.CLUSTER_STATUS_PATH}
@@ -86,8 +87,8 @@ class ManagementApis:
         document = await read_small_body(body, admin.BODY_SIZE_BYTES_MAX)
         if body is not NO_BODY:
             authorize()  # The permission may have been revoked while the body was arriving.
-        async with one_change():
-            return await self._admin.handle(exchange.scope, document)
+        handle = partial(self._admin.handle, exchange.scope, document)
+        return await serve_change(self._context, handle, _admin_deletion(exchange))
 
     async def serve_minio(self, exchange: Exchange, path: str) -> S3Response:
         """Serves MinIO's admin API."""
@@ -99,8 +100,7 @@ class ManagementApis:
             ),
             partial(body_of, self._context, exchange, headers, checksum_covers_body=True),
         )
-        async with one_change():
-            return await self._minio.serve(exchange, path, parts)
+        return await self._minio.serve(exchange, path, parts)
 
     async def serve_iam(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves the IAM API. The body is read first, because the signature covers it."""
@@ -128,5 +128,14 @@ class ManagementApis:
         request = request_of(
             self._context, exchange, target, NO_PARAMETERS, headers, requester, NO_BODY
         )
-        async with one_change():
-            return await iam.handle(request, self._context, form, authenticated.access_key_id)
+        handle = partial(iam.handle, request, self._context, form, authenticated.access_key_id)
+        return await serve_change(self._context, handle, iam.deletion_of(request, form))
+
+
+def _admin_deletion(exchange: Exchange) -> tuple[DeletionRequest, S3Response] | None:
+    """Describes a deletion, whose path alternates between collections and names."""
+    segments = exchange.scope["path"].lower().split("/")[3:]
+    if exchange.method != "DELETE" or not segments[1:]:
+        return None
+    deletion = DeletionRequest("/".join(segments[::2]), "", frozenset(segments[1::2]))
+    return deletion, S3Response(status=204)

@@ -21,6 +21,7 @@ from rucket.jobs.regions.withholding import Withholding
 from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.grant_order import DeliveryProgress, PendingChanges
 from rucket.model.messages.comparison_messages import Horizon
+from rucket.model.messages.confirmation_messages import DeletionRequest, UnconfirmedChange
 from rucket.model.messages.refetch_messages import CheckRequest, DataStatus
 from rucket.model.records import BucketInfo, PlacementChoice, StreamPosition, VersionName
 from rucket.ports.index import Table
@@ -35,6 +36,7 @@ from rucket.service.geo.permissions.reported_positions import REPORTED, was_repo
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.new_items import NEW_ITEM, note_name
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
     CONFIRMED,
@@ -46,6 +48,7 @@ from rucket.service.geo.progress.stream_notes import (
     TAKEN_OVER,
     LaneProgress,
 )
+from rucket.service.geo.progress.unconfirmed_changes import RECEIPT, UNCONFIRMED
 from rucket.service.geo.receiving import kept_data
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
@@ -311,6 +314,14 @@ KINDS_OF_NOTES = (
     ),
     _plain_kind(CONFIRMED, HLC, "geo/eu"),
     _plain_kind(FAILING_SINCE, HLC >> 16, "geo/eu"),
+    _plain_kind(NEW_ITEM[note_name("eu", "bucket/new")], b""),
+    _plain_kind(
+        UNCONFIRMED[note_name("eu", "key/K") + ID],
+        UnconfirmedChange(
+            "key/K", access_keys=("K",), deletion=DeletionRequest("Delete", "1", frozenset({"k"}))
+        ),
+    ),
+    _plain_kind(RECEIPT[ID], HLC >> 16),
     _plain_kind(SUPERSEDED, {"bucket": (HLC, HLC + 1)}, "geo/eu"),
     _plain_kind(MISSED_ACLS, HLC, "geo/eu"),
     Kind("heard/eu", "highest", _move_back, lambda r: highest_received_hlc(r.index, "eu")),

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.regions.absence_end import AbsenceEnd
 from rucket.jobs.regions.changes import ChangedRows, read_changes
+from rucket.jobs.regions.confirmations import Confirmations
 from rucket.jobs.regions.connection import Connection, StoredProgress
 from rucket.jobs.regions.deletions import DeletionsAhead
 from rucket.jobs.regions.handshakes import Handshakes
@@ -120,6 +121,7 @@ class RegionStream:
         self._status = StreamStatus(ports)
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
+        self._confirmations = Confirmations(ports)
         self._deletions = DeletionsAhead(ports, self._handshakes)
         self._absence_end = AbsenceEnd(ports)
         self._kept_data = KeptDataRelease(ports, self._refresh_handshake)
@@ -212,6 +214,7 @@ class RegionStream:
                 await self._begin()
             elif self._handshakes.age_s > _HANDSHAKE_INTERVAL_S:
                 await self._refresh_handshake()
+            await self._confirmations.step()
             if self._connection.full_sync is None:
                 self._connection.fill(await self._withholding.start_due_sync(self._now_hlc()))
             await self._absence_end.check()

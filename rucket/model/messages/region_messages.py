@@ -28,6 +28,7 @@ from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.grant_order import GrantOrder, PendingChanges, PendingSummary  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.messages.absence_messages import AbsenceNotice  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.messages.confirmation_messages import OutageQuery  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -274,6 +275,9 @@ class Batch(Record, frozen=True):
         confirmed_hlc, outdated_hlc: see `RegionHandshake`. Set together with `told`, or in a batch
             without changes.
         dependency_query: set only together with `removals_in`.
+        withheld_from: the regions that must refuse the batch
+            (`rucket.service.geo.progress.new_items`).
+        outage: a query about a third region. Such a batch has no changes.
         is_in_order: set if all writes before the batch's deletions have arrived. Otherwise, the
             receiver keeps the deleted data (`rucket.state.versions.overtaking_deletions`).
         absence: an operator's declaration about other regions. Such a batch has no changes.
@@ -298,6 +302,8 @@ class Batch(Record, frozen=True):
     is_in_order: bool = False
     absence: AbsenceNotice | None = None
     ends_absence_ms: int = 0
+    withheld_from: tuple[str, ...] = ()
+    outage: OutageQuery | None = None
 
 
 @enum.unique
@@ -343,6 +349,7 @@ class BatchResponse(Record, frozen=True):
         pending_grants: the receiver's pending grants after a batch from the restriction lane. This
             is None for other batches, and if the receiver's release does not report it.
         dependency, unsent: the response to `Batch.removals_in`.
+        withheld: the response to `Batch.outage`.
         responding: the regions of `Batch.absence` that respond to the receiver. This is None for
             other batches, and in release 0.7.0.
     """
@@ -354,6 +361,7 @@ class BatchResponse(Record, frozen=True):
     dependency: Dependency | None = None
     unsent: UnsentWrites | None = None
     responding: tuple[str, ...] | None = None
+    withheld: tuple[str, ...] = ()
 
 
 class UploadRequest(Record, frozen=True):

@@ -26,6 +26,7 @@ from rucket.model.errors import (
     S3Error,
     ValidationError,
 )
+from rucket.model.messages.confirmation_messages import DeletionRequest
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.iam import (
     absent_features,
@@ -147,9 +148,25 @@ async def handle(
         # Reject unknown parameters. Ignoring a permissions boundary, for example, would create an
         # unrestricted user.
         raise ValidationError(f"{call.action} does not support the parameter {min(unknown)}.")
-    result = _element(f"{call.action}Result", await operation.run(call))
+    return _success(request, call.action, await operation.run(call))
+
+
+def deletion_of(
+    request: S3Request, form: Mapping[str, str]
+) -> tuple[DeletionRequest, S3Response] | None:
+    """Describes a request that deletes something, with its response for a success."""
+    action = operation_of(form)
+    if not action.startswith(("Delete", "Detach", "Remove")):
+        return None
+    names = frozenset(form[name].lower() for name in form if name not in _COMMON_PARAMETERS)
+    deletion = DeletionRequest(action, request.requester.account_id, names)
+    return (deletion, _success(request, action, {})) if names else None
+
+
+def _success(request: S3Request, action: str, value: Value) -> S3Response:
+    result = _element(f"{action}Result", value)
     metadata = _element("ResponseMetadata", {"RequestId": request.request_id})
-    return _document(200, f"{call.action}Response", operation.namespace, result, metadata)
+    return _document(200, f"{action}Response", _OPERATIONS[action].namespace, result, metadata)
 
 
 async def run(call: Call) -> Value:

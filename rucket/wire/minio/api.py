@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
+from rucket.model.messages.confirmation_messages import DeletionRequest
 from rucket.service.authorization.admin_actions import is_in_root_account, require_network
 from rucket.service.authorization.decision import Decision, Reason
 from rucket.service.context import signing_regions
@@ -48,6 +49,7 @@ from rucket.wire.minio.unsupported import unsupported_error
 from rucket.wire.s3.authentication import client_credentials
 from rucket.wire.s3.protocol.body import NO_BODY, read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
+from rucket.wire.s3.protocol.setting_requests import serve_change
 from rucket.wire.sigv4 import header_auth
 from rucket.wire.sigv4.canonical_request import SignedRequest, minio_canonical_query
 
@@ -108,8 +110,7 @@ class MinioApi:
             require_network(exchange.remote, self._context.settings.admin_networks)
             return await self._execute(exchange, route, parts)
         except MinioError as error:
-            exchange.error_code = error.code
-            return error_response(error, exchange.request_id)
+            return _refusal(exchange, error)
 
     async def _execute(self, exchange: Exchange, route: Route, parts: RequestParts) -> S3Response:
         context, derivations = self._context, self._derivations
@@ -129,16 +130,16 @@ class MinioApi:
             request = parts.request(parse_query(exchange.raw_query), signer.requester)
             audit_parameters: dict[str, str] = {}
             exchange.form = audit_parameters
-            result = await route.run(AdminCall(request, context, body, audit_parameters))
-            if result is None:
-                return S3Response(status=route.status)
-            document = msgspec.json.encode(result)
-            if route.encrypts:
-                random = context.random.token_bytes(payload_encryption.RANDOM_BYTES)
-                encrypt = partial(payload_encryption.encrypt, secret, document, random, scheme)
-                document = await derivations.run(encrypt)
-        content_type = "application/octet-stream" if route.encrypts else JSON
-        return S3Response(route.status, [("content-type", content_type)], document)
+            call = AdminCall(request, context, body, audit_parameters)
+            run = partial(_run, exchange, route, call)
+            response = await serve_change(context, run, _deletion_of(exchange, route, request))
+            if not route.encrypts or response.status != route.status or not response.body:
+                return response
+            assert isinstance(response.body, bytes), "the result is a document"
+            random = context.random.token_bytes(payload_encryption.RANDOM_BYTES)
+            encrypt = partial(payload_encryption.encrypt, secret, response.body, random, scheme)
+            document = await derivations.run(encrypt)
+        return S3Response(route.status, [("content-type", "application/octet-stream")], document)
 
     def _authenticate(self, exchange: Exchange, route: Route) -> Signer:
         signer = authenticate(self._context, exchange)
@@ -152,6 +153,32 @@ class MinioApi:
             "`mc admin` can manage only users who are in the same account as the root user. Use "
             "the IAM API, for example with `aws iam`, to manage the users of another account."
         )
+
+
+async def _run(exchange: Exchange, route: Route, call: AdminCall) -> S3Response:
+    """Returns the response of an authenticated request, before its encryption."""
+    try:
+        result = await route.run(call)
+    except MinioError as error:
+        return _refusal(exchange, error)
+    if result is None:
+        return S3Response(status=route.status)
+    return S3Response(route.status, [("content-type", JSON)], msgspec.json.encode(result))
+
+
+def _refusal(exchange: Exchange, error: MinioError) -> S3Response:
+    exchange.error_code = error.code
+    return error_response(error, exchange.request_id)
+
+
+def _deletion_of(
+    exchange: Exchange, route: Route, request: S3Request
+) -> tuple[DeletionRequest, S3Response] | None:
+    names = frozenset(value.lower() for _, value in request.query.pairs)
+    if exchange.method != "DELETE" or not names:
+        return None
+    deletion = DeletionRequest(exchange.scope["path"], request.requester.account_id, names)
+    return deletion, S3Response(status=route.status)
 
 
 def _route_of(method: str, path: str) -> Route:

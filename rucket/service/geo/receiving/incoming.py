@@ -51,6 +51,7 @@ from rucket.service.geo.permissions.grant_order import record_relayed_grants
 from rucket.service.geo.receiving.acceptance import accept_changes
 from rucket.service.geo.receiving.known_changes import is_merged
 from rucket.service.geo.receiving.move_guard import must_keep_source
+from rucket.service.geo.receiving.outage_queries import respond_to_outage
 from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
 from rucket.service.geo.receiving.renames import (
     LocalRename,
@@ -134,6 +135,13 @@ class IncomingChanges:
             OperatingError: A local failure occurred, such as a full disk.
         """
         context = self._context
+        if context.settings.region in batch.withheld_from:
+            raise RegionRejectedError(
+                f"the batch has items that region {batch.region} created during an outage. That "
+                "region will send them again"
+            )
+        if batch.outage is not None:
+            return await respond_to_outage(context, batch.outage)
         if batch.removals_in is not None:
             query = batch.dependency_query or DependencyQuery()
             return await report_dependency(context, batch.removals_in, query)

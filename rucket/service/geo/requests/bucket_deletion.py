@@ -1,8 +1,8 @@
-"""Deletes a bucket in all reachable regions, if it is empty in all of them.
+"""Deletes a bucket in all regions, if it is empty in all of them.
 
 1. Each region lists some of its versions, and reports the tombstones that it has for the listed
    versions. A version that no region has deleted ends the request with BucketNotEmpty.
-2. This region deletes the bucket.
+2. This region deletes the bucket (`rucket.service.geo.requests.setting_changes`).
 3. Each peer receives the tombstones that it may lack, and then the deletion. In the opposite order,
    a deleted version that is still in transit would restore the bucket.
 
@@ -12,15 +12,14 @@ stream, so a backlog in other buckets does not delay them.
 
 from __future__ import annotations
 
-import enum
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import (
     BucketNotEmpty,
-    CommitUnknownError,
     OperatingError,
+    RegionRejectedError,
     ServiceUnavailable,
 )
 from rucket.model.messages.key_messages import (
@@ -42,12 +41,11 @@ from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.progress.watermarks import replicated_by_all
 from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.sending.confirmation import NOTHING_CHANGED, ask_each, unconfirmed
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
-from rucket.service.geo.sending.reachability import ask_reachable
-from rucket.service.region_support import has_joined_peers
 from rucket.state.changes import RemovalChange
-from rucket.state.outcomes import Committed, Rejected
+from rucket.state.outcomes import Rejected
 from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import (
     OBJECT,
@@ -66,12 +64,11 @@ from rucket.state.versions.tombstones import decode_history_key, find_tombstone,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.records import BucketInfo, BucketState, Record, VersionName
+    from rucket.model.records import BucketInfo, BucketState, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.service.geo.sending.peers import Peer
-    from rucket.state.commands import DeleteBucket
 
 WAIT_S_MAX: Final = 10.0
 """How long a request waits for the deletions of objects, and then for the peers to confirm."""
@@ -88,50 +85,13 @@ _STILL_DELETING: Final = Rejected(
 )
 
 
-class _Delivery(enum.Enum):
-    DELETED = enum.auto()
-    RESTORED = enum.auto()
-    """The peer accepted a write after it had reported the bucket as empty."""
-
-    UNCONFIRMED = enum.auto()
-
-
 class BucketDeleter:
-    """Commits `DeleteBucket` in a gateway, and responds to the gateways of other regions."""
+    """Performs the steps 1 and 3, and responds to the gateways of other regions."""
 
-    def __init__(
-        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
-    ) -> None:
+    def __init__(self, context: ServiceContext, outgoing: OutgoingChanges) -> None:
         self._context = context
         self._outgoing = outgoing
-        self._peers = peers
         self._incoming = IncomingChanges(context)
-
-    async def commit(self, command: DeleteBucket) -> Record:
-        """Deletes a bucket here and in every reachable region.
-
-        Raises:
-            CommitUnknownError: The bucket is deleted here, but a reachable region still has it.
-        """
-        context = self._context
-        with context.index.snapshot() as snapshot:
-            bucket = find_bucket(snapshot, command.name)
-            has_peers = has_joined_peers(snapshot, context.settings.other_regions)
-        if not has_peers or bucket is None or bucket.bucket_id != command.bucket_id:
-            return await context.commits.commit(command)
-        outcome = await self._check_empty(bucket) or await context.commits.commit(command)
-        if not isinstance(outcome, Committed):
-            return outcome
-        deliver = partial(self._deliver, bucket, outcome.hlc)
-        deliveries = await ask_reachable(context, self._peers, deliver)
-        if _Delivery.RESTORED in deliveries.values():
-            return _not_empty(bucket)
-        if late := [name for name, each in deliveries.items() if each is _Delivery.UNCONFIRMED]:
-            raise CommitUnknownError(
-                f"bucket {bucket.name} was deleted in this region, but region {late[0]} has not "
-                "confirmed the deletion. Run `rucket geo status`"
-            )
-        return outcome
 
     async def respond(self, request: KeyRequest, results: tuple[Result, ...]) -> KeyReply:
         """Responds to a request with a `BucketDeletion`, whose tombstones have been merged."""
@@ -158,14 +118,18 @@ class BucketDeleter:
         batch = Batch(context.settings.region, (state,) if state else (), (*removals, *versions))
         return KeyReply(results, batch, len(request.objects), "")
 
-    async def _check_empty(self, bucket: BucketInfo) -> Rejected | None:
-        """Returns a refusal unless every version in the reachable regions has been deleted."""
+    async def check_empty(self, bucket: BucketInfo, peers: Sequence[Peer]) -> Rejected | None:
+        """Returns a refusal unless every version here and in the peers has been deleted.
+
+        Raises:
+            ServiceUnavailable: A peer does not respond.
+        """
         context, index = self._context, self._context.index
         deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
         local, remote = await index.query(_some_versions, bucket), list[SentVersion]()
         while True:
             asked = [*dict.fromkeys(map(_ref_of, local + remote))][:OBJECTS_PER_REQUEST_MAX]
-            listings, postponed_keys = await self._exchange_tombstones(bucket, asked)
+            listings, postponed_keys = await self._exchange_tombstones(bucket, asked, peers)
             local = await index.query(_some_versions, bucket)
             remote = [each for listing in listings for each in listing]
             undeleted = await index.query(_undeleted, bucket.name, local + remote)
@@ -183,16 +147,16 @@ class BucketDeleter:
                 await context.tasks.sleep(RETRY_PAUSE_S)
 
     async def _exchange_tombstones(
-        self, bucket: BucketInfo, refs: Sequence[ObjectRef]
+        self, bucket: BucketInfo, refs: Sequence[ObjectRef], peers: Sequence[Peer]
     ) -> tuple[list[list[SentVersion]], set[str]]:
-        """Exchanges the tombstones of some versions with the reachable regions.
+        """Exchanges the tombstones of some versions with other regions.
 
         Returns:
             Some of the versions that remain in each of those regions, and the keys whose
             tombstones this region cannot merge yet.
         """
         changes = await self._context.index.query(_removals, bucket.name, refs)
-        request = self._request(bucket, await self._encode(changes), refs)
+        request = self._request(bucket.name, bucket.owner_id, await self._encode(changes), refs)
 
         async def exchange(peer: Peer) -> KeyReply:
             reply = await peer.ask(peer.region.read_keys, request)
@@ -200,7 +164,9 @@ class BucketDeleter:
                 await self._send_moved_objects(peer, changes)
             return reply
 
-        replies = await ask_reachable(self._context, self._peers, exchange)
+        replies, failures = await ask_each(self._context, peers, exchange)
+        if failures:
+            raise unconfirmed(failures, NOTHING_CHANGED)
         listings, postponed_keys = [], set()
         for batch in (reply.batch for reply in replies.values()):
             if received := tuple(each for each in batch.changes if isinstance(each, SentRemoval)):
@@ -218,30 +184,37 @@ class BucketDeleter:
         with suppress(TimeoutError, OperatingError):  # The peer then still lists the versions.
             await peer.messages.within(RESPONSE_TIMEOUT_S, delivery)
 
-    async def _deliver(self, bucket: BucketInfo, deleted_hlc: int, peer: Peer) -> _Delivery:
+    async def deliver(self, peer: Peer, name: str, owner_id: str) -> bool:
+        """Waits until a peer has the last deletion of a bucket.
+
+        Returns:
+            False if the bucket exists again, because the peer accepted a write after step 1.
+
+        Raises:
+            OperatingError: The peer has not confirmed the deletion.
+        """
         context = self._context
+        local = await context.index.query(bucket_state, name)
+        if local is None or not (deleted_hlc := local.removed.get(owner_id)):
+            return True  # The gateway has crashed before its commit.
         deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
-        start: bytes | None = ordered(bucket.name)
+        start: bytes | None = ordered(name)
         changes: list[RemovalChange] = []
         while context.clock.monotonic_s() < deadline_s:
             for _ in range(_SILENT_PAGES_MAX):
                 if start is not None and not changes:
-                    changes, start = await context.index.query(self._undelivered, bucket, start)
-            state = None if start else await context.index.query(bucket_state, bucket.name)
-            request = self._request(bucket, await self._encode(changes), (), state)
+                    changes, start = await context.index.query(self._undelivered, name, start)
+            state = None if start else await context.index.query(bucket_state, name)
+            request = self._request(name, owner_id, await self._encode(changes), (), state)
             reply = await peer.ask(peer.region.read_keys, request)
             for theirs in reply.batch.buckets:
-                if theirs.removed.get(bucket.owner_id, 0) < deleted_hlc:
+                if theirs.removed.get(owner_id, 0) < deleted_hlc:
                     continue
                 found = theirs.bucket
-                if (
-                    not found
-                    or found.owner_id != bucket.owner_id
-                    or found.created_hlc > deleted_hlc
-                ):
-                    return _Delivery.DELETED
+                if not found or found.owner_id != owner_id or found.created_hlc > deleted_hlc:
+                    return True
                 await self._merge_state(peer.name, theirs)
-                return _Delivery.RESTORED
+                return False
             if Result.AHEAD in reply.results:
                 # The peer's clock is behind, so the same tombstones must be sent again.
                 await context.tasks.sleep(RETRY_PAUSE_S)
@@ -252,17 +225,17 @@ class BucketDeleter:
                 listed = reply.batch.changes
                 refs = [_ref_of(each) for each in listed if isinstance(each, SentVersion)]
                 await context.tasks.sleep(RETRY_PAUSE_S)
-                if removals := await context.index.query(_removals, bucket.name, refs):
-                    request = self._request(bucket, await self._encode(removals), ())
+                if removals := await context.index.query(_removals, name, refs):
+                    request = self._request(name, owner_id, await self._encode(removals), ())
                     await peer.ask(peer.region.read_keys, request)
-        return _Delivery.UNCONFIRMED
+        raise RegionRejectedError(f"it has not applied the deletion of bucket {name} in time")
 
     def _undelivered(
-        self, snapshot: Snapshot, bucket: BucketInfo, start: bytes
+        self, snapshot: Snapshot, name: str, start: bytes
     ) -> tuple[list[RemovalChange], bytes | None]:
         """Returns a page of the tombstones that a peer may lack, and the start of the next page."""
         delivered_hlc = replicated_by_all(snapshot, self._context.settings.other_regions)
-        stop = prefix_end(ordered(bucket.name))
+        stop = prefix_end(ordered(name))
         rows = snapshot.scan(Table.TOMBSTONES, start, stop, _TOMBSTONES_PER_PAGE)
         changes = [
             RemovalChange(0, *decode_history_key(row_key))
@@ -273,14 +246,15 @@ class BucketDeleter:
 
     def _request(
         self,
-        bucket: BucketInfo,
+        name: str,
+        owner_id: str,
         removals: Sequence[SentRemoval],
         refs: Sequence[ObjectRef],
         state: BucketState | None = None,
     ) -> KeyRequest:
         batch = Batch(self._context.settings.region, (), tuple(removals))
-        deletion = BucketDeletion(bucket.owner_id, state)
-        return KeyRequest(batch, bucket.name, tuple(refs), deletion=deletion)
+        deletion = BucketDeletion(owner_id, state)
+        return KeyRequest(batch, name, tuple(refs), deletion=deletion)
 
     async def _encode(self, changes: Sequence[RemovalChange]) -> list[SentRemoval]:
         removals: list[SentRemoval] = []

@@ -21,6 +21,7 @@ from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.ports.commits import Commits
 from rucket.service.geo.key_state import possible_alias
+from rucket.service.geo.requests.change_kinds import changes_setting
 from rucket.service.geo.requests.delegated_writes import DelegatedWrites
 from rucket.service.geo.requests.expiry_cancellation import (
     confirm_deletion_at_home,
@@ -31,13 +32,12 @@ from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyComm
 from rucket.service.geo.requests.key_sync import KeySync
 from rucket.service.geo.requests.object_fetches import ObjectFetches
 from rucket.service.geo.requests.placement import home_of, placement_of
-from rucket.service.geo.requests.setting_changes import SettingChanges, changes_setting
+from rucket.service.geo.requests.setting_changes import SettingChanges
 from rucket.service.geo.requests.winner_delivery import WinnerDelivery
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.region_support import regions_behind
 from rucket.state.commands import (
     ChangeObject,
-    DeleteBucket,
     DeleteCondition,
     DeleteObject,
     PutObject,
@@ -92,19 +92,17 @@ class RegionCoordinator(Commits):
         self.decisions = HomeRegionWrites(context, self.keys, delivery)
         self._delegated = DelegatedWrites(context, outgoing, self.keys, delivery)
         self.dependencies = GrantDependencies(context, peers)
-        self._settings = SettingChanges(context, outgoing, peers, self.dependencies)
+        self.settings = SettingChanges(context, outgoing, peers, self.dependencies)
 
     @override
     async def commit(self, command: Record) -> Record:
         context = self._context
-        if isinstance(command, DeleteBucket):
-            return await self.keys.bucket_deleter.commit(command)
         if isinstance(command, ChangeObject):
             outcome, peers = await context.commits.commit(command), self.keys.peers.values()
             return await confirm_tags_at_home(context, self.outgoing, peers, command, outcome)
         if not isinstance(command, KeyCommand):
             if changes_setting(command):
-                return await self._settings.commit(command)
+                return await self.settings.commit(command)
             return await context.commits.commit(command)
         return await self._commit_to_key(command, has_client_condition=not _is_guard(command))
 

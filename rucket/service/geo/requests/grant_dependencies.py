@@ -14,13 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.errors import OperatingError, RegionUnreachableError
 from rucket.model.messages.region_messages import Batch, BatchResponse
 from rucket.model.setting_requests import DependencyQuery, UnsentWrites
 from rucket.service.context import GatewayContext
 from rucket.service.geo.permissions.dependencies import local_dependency
 from rucket.service.geo.permissions.unsent_writes import combined, list_unsent_writes
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
-from rucket.service.geo.sending.reachability import ask_reachable, reachable_peers
+from rucket.service.geo.sending.reachability import reachable_peers
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -46,15 +47,22 @@ class GrantDependencies:
         self._peers = {peer.name: peer for peer in peers}
         self.open_log = context.open_log if isinstance(context, GatewayContext) else None
 
-    async def find(self, scope: str) -> Dependencies:
-        """Returns the dependencies of a grant in a bucket, or in all buckets."""
+    async def find(self, scope: str, required: Sequence[Peer] = ()) -> Dependencies:
+        """Returns the dependencies of a grant in a bucket, or in all buckets.
+
+        Raises:
+            RegionUnreachableError: One of the `required` peers has not responded.
+        """
         context, local = self._context, self._context.settings.region
-        routes = {peer.name: peer for peer in reachable_peers(context, self._peers.values())}
+        asked = [*reachable_peers(context, self._peers.values()), *required]
+        routes = {peer.name: peer for peer in asked}
         own, replies = await self._ask_first(scope, routes)
         routes = {name: routes[name] for name in replies}
         if detours := await self._find_detours(scope, routes):
             routes |= detours
             own, replies = await self._ask_first(scope, routes)
+        if silent := [peer.name for peer in required if peer.name not in replies]:
+            raise RegionUnreachableError(f"region {silent[0]} did not report its last deletions")
         unsent = {name: each.unsent or UnsentWrites() for name, each in replies.items()}
         if len(replies) > 1:
             # Empty lists count too, because a version may have arrived between two responses.
@@ -75,7 +83,8 @@ class GrantDependencies:
         context, query = self._context, batch.dependency_query
         assert query is not None, "the query names its region"
         query, name = msgspec.structs.replace(query, relay_to=""), query.relay_to
-        routes = {name: self._peers[name]} if name in self._peers else {}
+        named = [self._peers[name]] if name in self._peers else []
+        routes = {peer.name: peer for peer in reachable_peers(context, named)}
         replies: Promise[dict[str, BatchResponse]] = context.tasks.promise()
 
         async def ask() -> None:
@@ -118,11 +127,11 @@ class GrantDependencies:
             batch = Batch(
                 context.settings.region, (), (), removals_in=scope, dependency_query=query
             )
-            found = await ask_reachable(
-                context, [route], lambda peer: peer.ask(peer.region.send_changes, batch)
-            )
-            reply = found.get(route.name)
-            return None if reply is None or (relay_to and reply.dependency is None) else reply
+            try:
+                reply = await route.ask(route.region.send_changes, batch)
+            except OperatingError:
+                return None
+            return None if relay_to and reply.dependency is None else reply
 
         calls = {name: context.tasks.spawn(ask(name), "ask for dependency") for name in queries}
         return {name: reply for name, call in calls.items() if (reply := await call) is not None}

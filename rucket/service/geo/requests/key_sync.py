@@ -108,7 +108,7 @@ class KeySync:
         self._outgoing = outgoing
         self._incoming = IncomingChanges(context)
         self._relays: set[tuple[str, Change]] = set()
-        self.bucket_deleter = BucketDeleter(context, outgoing, peers)
+        self.bucket_deleter = BucketDeleter(context, outgoing)
         self.peers = {peer.name: peer for peer in peers}
 
     async def push(

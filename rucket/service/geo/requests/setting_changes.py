@@ -1,12 +1,9 @@
-"""Makes a change to a bucket or an identity hold in every reachable region before it returns.
+"""Commits the changes to buckets and identities, for every API.
 
-::
-
-    ask the peers for their last removals ──> commit ──> deliver the rows to the peers
-
-The first round trip is needed only if the change may grant access. A request that commits several
-commands shares both round trips among them (`one_change`). The restriction lane and the stream
-deliver the same rows again, which covers the regions that were unreachable.
+Success means that every region enforces the change, unless that region is declared away or cannot
+have the item. `rucket.service.geo.requests.change_kinds` decides what a command needs, and
+`rucket.service.geo.requests.request_confirmation` obtains it. A request that commits several
+commands shares both round trips among them (`SettingChanges.one_change`).
 """
 
 from __future__ import annotations
@@ -14,15 +11,16 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.model.entities import Entity
-from rucket.model.messages.region_messages import Result
-from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
-from rucket.service.geo.sending.reachability import ask_reachable
+from rucket.model.errors import CommitUnknownError
+from rucket.service.geo.requests.change_kinds import Effect, Item, Kind, effect_of
+from rucket.service.geo.requests.request_confirmation import RequestConfirmation
+from rucket.service.geo.requests.setting_delivery import SettingDelivery
+from rucket.service.geo.sending.confirmation import ask_each
 from rucket.service.region_support import has_joined_peers
 from rucket.state import commands
 from rucket.state.access.access_effects import ORDERED_DOCUMENTS, may_grant
@@ -30,13 +28,15 @@ from rucket.state.changes import BucketChange, EntityChange, changes_of
 from rucket.state.grants.request_recording import RECORDED_KINDS, adds_first_key
 from rucket.state.outcomes import Committed
 from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUEST, Setting
+from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Sequence
 
-    from rucket.model.messages.region_messages import Batch
+    from rucket.model.messages.confirmation_messages import DeletionRequest
     from rucket.model.records import Record
     from rucket.model.setting_requests import Dependencies
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.requests.grant_dependencies import GrantDependencies
     from rucket.service.geo.sending.outgoing import OutgoingChanges
@@ -44,57 +44,32 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 _ALL_BUCKETS: Final = ""
-_MS_PER_S: Final = 1000
-_RETRY_PAUSE_S: Final = 0.05
-_OTHER_COMMANDS: Final = (
-    *(commands.CreateBucket, commands.ChangeImport),
-    *(commands.DeleteUser, commands.DeleteIamUser, commands.DeleteAccessKey),
-)
-"""The changes that grant nothing. The deletion of a bucket must follow the objects' deletions."""
 
 
 @dataclass(slots=True)
 class _Request:
-    """The commands of one client request."""
-
-    settings: SettingChanges | None = None
+    confirmation: RequestConfirmation
     dependencies: dict[str, Dependencies] = field(default_factory=dict)
-    changes: dict[Change, None] = field(default_factory=dict)
-    is_open: bool = True
 
 
 _REQUEST: Final[ContextVar[_Request | None]] = ContextVar("setting_request", default=None)
 
 
-@asynccontextmanager
-async def one_change() -> AsyncIterator[None]:
-    """Delivers the commands of a block together when the block ends, even if it fails halfway."""
-    request = _Request()
-    token = _REQUEST.set(request)
-    try:
-        yield
-    except Exception:
-        await _finish(request)
-        raise
-    else:
-        await _finish(request)
-    finally:
-        request.is_open = False  # Tasks that the block has started inherit the variable.
-        _REQUEST.reset(token)
+def _current_request() -> _Request | None:
+    request = _REQUEST.get()  # Tasks that an ended request has started inherit the variable.
+    return None if request is None or request.confirmation.is_finished else request
 
 
-async def _finish(request: _Request) -> None:
-    request.is_open = False
-    if request.settings is not None:
-        await request.settings.deliver(list(request.changes))
+def begin_withdrawal() -> None:
+    """Makes the remaining commands of the current request take effect during an outage."""
+    if (request := _current_request()) is not None:
+        request.confirmation.is_withdrawing = True
 
 
-def changes_setting(command: Record) -> bool:
-    """Returns whether a command changes a bucket or an identity on behalf of a client."""
-    if isinstance(command, commands.PutEntities):
-        kinds = {write.key.kind for write in command.writes}
-        return SETTING_REQUEST.number in kinds or not kinds.isdisjoint(RECORDED_KINDS)
-    return isinstance(command, (*_OTHER_COMMANDS, commands.SettingCommand))
+def note_unchanged(item: str) -> None:
+    """Reports that the current request has found an item in the requested state."""
+    if (request := _current_request()) is not None:
+        request.confirmation.add(Effect(Kind.UNCHANGED, frozenset({Item(item)})), ())
 
 
 class SettingChanges:
@@ -109,61 +84,140 @@ class SettingChanges:
     ) -> None:
         self._dependencies = dependencies
         self._context = context
-        self._outgoing = outgoing
+        self._delivery = SettingDelivery(context, outgoing)
         self._peers = peers
 
+    @asynccontextmanager
+    async def one_change(
+        self, deletion: DeletionRequest | None = None
+    ) -> AsyncIterator[RequestConfirmation]:
+        """Delivers the commands of a block together when it ends, even if it fails halfway."""
+        confirmation = RequestConfirmation(self._context, self._delivery, self._peers, deletion)
+        token = _REQUEST.set(_Request(confirmation))
+        try:
+            yield confirmation
+        except Exception:
+            await confirmation.finish()
+            raise
+        else:
+            await confirmation.finish()
+        finally:
+            confirmation.is_finished = True
+            _REQUEST.reset(token)
+
     async def commit(self, command: Record) -> Record:
-        """Commits a command for which `changes_setting` holds."""
+        """Commits a command for which `changes_setting` holds.
+
+        Raises:
+            ServiceUnavailable: A region does not confirm. The message says what has happened.
+        """
         context = self._context
-        with context.index.snapshot() as snapshot:
-            has_peers = has_joined_peers(snapshot, context.settings.other_regions)
-            is_recorded = not isinstance(command, commands.PutAccessKey) or adds_first_key(
-                snapshot, command
-            )
-        if not has_peers:
+        if not context.index.read(
+            lambda snapshot: has_joined_peers(snapshot, context.settings.other_regions)
+        ):
             return await context.commits.commit(command)
-        shared = _REQUEST.get()
-        request = shared if shared is not None and shared.is_open else _Request()
-        if isinstance(command, commands.SettingCommand) and is_recorded:
-            scope, dependencies = _scope_of_grant(command), {}
-            if scope is not None:
-                if scope not in request.dependencies:
-                    request.dependencies[scope] = await self._dependencies.find(scope)
-                dependencies = request.dependencies[scope]
+        if (request := _current_request()) is None:
+            async with self.one_change():
+                return await self.commit(command)
+        confirmation = request.confirmation
+        effect = self._effect_of(command, confirmation)
+        scope = (
+            None
+            if effect.kind is Kind.WITHDRAWAL
+            else context.index.read(lambda snapshot: _scope_of_grant(snapshot, command))
+        )
+        await self._prepare(request, effect, scope)
+        if isinstance(command, commands.DeleteBucket):
+            return await self._delete_bucket(confirmation, command, effect)
+        # The state may have changed during the round trip.
+        if (current := self._effect_of(command, confirmation)) != effect:
+            effect = current
+            await self._prepare(request, effect, scope)
+        if context.index.read(lambda snapshot: _is_recorded(snapshot, command)):
+            assert isinstance(command, commands.SettingCommand), "only settings have requests"
+            dependencies = {} if scope is None else request.dependencies[scope]
             region = context.settings.region
             command = msgspec.structs.replace(command, region=region, dependencies=dependencies)
-        outcome = await context.commits.commit(command)
+        rows = [*_changes_to_deliver(command)]
+        await confirmation.announce(effect, rows, ())
+        return await self._commit(confirmation, command, effect, rows)
+
+    async def _commit(
+        self,
+        confirmation: RequestConfirmation,
+        command: Record,
+        effect: Effect,
+        rows: Sequence[Change],
+    ) -> Record:
+        try:
+            outcome = await self._context.commits.commit(command)
+        except CommitUnknownError:
+            confirmation.is_finished = True  # The announced change stays for a retry or the stream.
+            raise
+        if not isinstance(outcome, Committed) or outcome.existed:
+            await confirmation.abandon(effect)
         if isinstance(outcome, Committed):
-            request.settings = self
-            request.changes |= dict.fromkeys(_changes_to_deliver(command))
-        if request is not shared or not request.is_open:
-            await _finish(request)
+            confirmation.add(effect, rows)
         return outcome
 
-    async def deliver(self, changes: list[Change]) -> None:
-        """Waits until the reachable peers have merged the current rows of some changes."""
+    def _effect_of(self, command: Record, confirmation: RequestConfirmation) -> Effect:
+        effect = self._context.index.read(lambda snapshot: effect_of(snapshot, command))
+        if not confirmation.is_withdrawing or effect.kind is Kind.UNCHANGED:
+            return effect
+        return Effect(Kind.WITHDRAWAL, effect.items | {*map(Item, effect.created)})
+
+    async def _prepare(self, request: _Request, effect: Effect, scope: str | None) -> None:
+        """Probes the peers if necessary, and asks them what a grant must follow."""
+        context, confirmation = self._context, request.confirmation
+        is_probed = effect.kind in (Kind.CREATION, Kind.CHANGE)
+        query = None
+        if scope is not None and scope not in request.dependencies:
+            query = context.tasks.spawn(self._dependencies.find(scope), "find dependencies")
+        try:
+            if is_probed:
+                await confirmation.admit(effect)
+        finally:
+            if scope is not None and query is not None:
+                request.dependencies[scope] = await query
+        if scope is None or not is_probed:
+            return
+        # A region that has returned during the probe has not been asked yet.
+        present = confirmation.present_peers()
+        if missing := [peer for peer in present if peer.name not in request.dependencies[scope]]:
+            found, failures = await ask_each(
+                context, missing[:1], lambda _: self._dependencies.find(scope, present)
+            )
+            if failures and effect.kind is Kind.CHANGE:
+                raise confirmation.refusal(failures)
+            request.dependencies[scope] = found.get(missing[0].name, request.dependencies[scope])
+
+    async def _delete_bucket(
+        self, confirmation: RequestConfirmation, command: commands.DeleteBucket, effect: Effect
+    ) -> Record:
         context = self._context
-        while changes:
-            build = partial(self._outgoing.build_batch, changes, with_data=False)
-            sent = await context.tasks.run_blocking(build)
-            batch = msgspec.structs.replace(sent.batch, is_early=True)
-            await ask_reachable(context, self._peers, partial(self._send, batch))
-            changes = changes[sent.change_count :]
-
-    async def _send(self, batch: Batch, peer: Peer) -> None:
-        """Sends a batch. A peer whose clock is too far behind to take it counts as unreachable."""
-        clock = self._context.clock
-        deadline_s = clock.monotonic_s() + RESPONSE_TIMEOUT_S
-        while Result.AHEAD in (response := await peer.ask(peer.region.send_changes, batch)).results:
-            pause_s = response.ahead_ms / _MS_PER_S + _RETRY_PAUSE_S
-            if clock.monotonic_s() + pause_s > deadline_s:
-                return
-            await self._context.tasks.sleep(pause_s)
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.name))
+        if bucket is None or bucket.bucket_id != command.bucket_id:
+            return await context.commits.commit(command)
+        peers = confirmation.present_peers()
+        if (refusal := await self._delivery.buckets.check_empty(bucket, peers)) is not None:
+            return refusal
+        await confirmation.announce(effect, (), ((bucket.name, bucket.owner_id),))
+        return await self._commit(confirmation, command, effect, ())
 
 
-def _scope_of_grant(command: commands.SettingCommand) -> str | None:
+def _is_recorded(snapshot: Snapshot, command: Record) -> bool:
+    """Returns whether a command needs a request (`rucket.state.grants.request_recording`)."""
+    if isinstance(command, commands.PutAccessKey):
+        return adds_first_key(snapshot, command)
+    if isinstance(command, commands.PutEntities):
+        kinds = {write.key.kind for write in command.writes}
+        return SETTING_REQUEST.number in kinds or not kinds.isdisjoint(RECORDED_KINDS)
+    return isinstance(command, commands.SettingCommand)
+
+
+def _scope_of_grant(snapshot: Snapshot, command: Record) -> str | None:
     """Returns the bucket whose removals a command must follow, or None if it grants nothing."""
-    if isinstance(command, commands.PutBucketVersioning):
+    if isinstance(command, commands.PutBucketVersioning) or not _is_recorded(snapshot, command):
         return None
     if isinstance(command, commands.PutBucketConfiguration):
         return command.bucket_name if command.configuration in ORDERED_DOCUMENTS else None

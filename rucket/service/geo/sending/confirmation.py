@@ -9,7 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import RegionRejectedError, RegionUnreachableError, ServiceUnavailable
+from rucket.model.errors import (
+    OperatingError,
+    RegionRejectedError,
+    RegionUnreachableError,
+    ServiceUnavailable,
+)
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
     FAILING_SINCE,
@@ -66,6 +71,24 @@ async def ask_patiently[T](
             peer.responded_s, peer.failures_s = clock.monotonic_s(), None
             return result
         await context.tasks.sleep(_RETRY_PAUSE_S)
+
+
+async def ask_each[T](
+    context: ServiceContext, peers: Iterable[Peer], work: Callable[[Peer], Awaitable[T]]
+) -> tuple[dict[str, T], dict[str, OperatingError]]:
+    """Calls `ask_patiently` for all peers at once. Returns the results and the errors by region."""
+    results: dict[str, T] = {}
+    failures: dict[str, OperatingError] = {}
+
+    async def attempt(peer: Peer) -> None:
+        try:
+            results[peer.name] = await ask_patiently(context, peer, work)
+        except OperatingError as error:
+            failures[peer.name] = error
+
+    for each in [context.tasks.spawn(attempt(peer), "ask region") for peer in peers]:
+        await each
+    return results, failures
 
 
 def _outage_start_s(context: ServiceContext, peer: Peer, attempt_s: float) -> float:

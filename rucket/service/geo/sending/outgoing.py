@@ -40,6 +40,7 @@ from rucket.service.geo.comparison.notes import PURGED
 from rucket.service.geo.membership.rejoining import origin_of
 from rucket.service.geo.original_bytes import locate_extents
 from rucket.service.geo.permissions.ended_acls import ended_acls
+from rucket.service.geo.progress.new_items import withholding_regions
 from rucket.service.geo.progress.pending import PendingVersion
 from rucket.service.geo.receiving.move_guard import awaited_moves
 from rucket.service.identity.key_wrapping import export_entity, has_secret
@@ -271,6 +272,7 @@ class OutgoingChanges:
                 is_backup=not self._region,
             )
             requests = attached_requests(snapshot, buckets, builder.sent)
+            withheld_from = withholding_regions(snapshot, buckets, builder.sent)
         included: dict[int, SentChange] = {}
         unreadable = []
         for index, (sent, content) in enumerate(zip(builder.sent, builder.contents, strict=True)):
@@ -283,7 +285,12 @@ class OutgoingChanges:
                 included[index] = message
         return OutgoingBatch(
             Batch(
-                self._region, buckets, tuple(included.values()), pending=pending, requests=requests
+                self._region,
+                buckets,
+                tuple(included.values()),
+                pending=pending,
+                requests=requests,
+                withheld_from=withheld_from,
             ),
             [builder.contents[index] for index in included],
             [builder.sources[index] for index in included],

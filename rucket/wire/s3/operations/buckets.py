@@ -5,12 +5,14 @@ Source: S3 API Reference.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from rucket.model.buckets.configurations import Tag, Tagging, TagSet
 from rucket.model.errors import AccessDenied, BucketNotEmpty, InvalidArgument
+from rucket.model.messages.confirmation_messages import DeletionRequest
 from rucket.model.names import BUCKET_ARN_PREFIX, REGION_NAME
 from rucket.service.authorization.decision import (
     OBJECT_WRITER,
@@ -32,6 +34,7 @@ from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.listings import parse_limit
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
+from rucket.wire.s3.protocol.setting_requests import serve_change
 from rucket.wire.s3.validation.bucket_namespaces import check_namespace
 from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_bucket_configuration
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
@@ -99,6 +102,14 @@ def _ownership(headers: Mapping[str, str]) -> str:
 
 async def delete_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes an empty bucket."""
+    assert request.bucket is not None
+    owner = request.requester.account_id or "anonymous"
+    deletion = DeletionRequest("DeleteBucket", owner, frozenset({request.bucket}))
+    run = partial(_delete_bucket, request, context)
+    return await serve_change(context, run, (deletion, S3Response(status=204)))
+
+
+async def _delete_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     assert request.bucket is not None
     try:
         await buckets.delete_bucket(

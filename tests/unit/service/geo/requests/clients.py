@@ -4,9 +4,19 @@ import hashlib
 import json
 from dataclasses import replace
 
+from rucket.jobs.regions.confirmations import Confirmations
+from rucket.jobs.regions.ports import StreamPorts
 from rucket.service.context import ApiBehavior
 from rucket.service.geo.conflicts import list_conflicts
+from rucket.service.geo.progress.stream_notes import (
+    AWAY,
+    FAILING_SINCE,
+    STATE,
+    UNREACHABLE,
+    StreamState,
+)
 from rucket.service.geo.requests.coordination import RegionCoordinator
+from rucket.service.geo.sending.confirmation import WAIT_S
 from rucket.service.geo.sending.peers import Peer
 from rucket.service.region_support import PEER_VERSION
 from rucket.state.cluster_version import cluster_version
@@ -87,6 +97,10 @@ class Gateway:
         found = list_conflicts(self.context, "", "").settings
         return [(each.name, each.setting, each.reason, each.region) for each in found]
 
+    def stream_ports(self, name):
+        site, link = self.region.site, self.region.links[name]
+        return StreamPorts(site.gateway, link, site.index, link, site._outgoing, link, None)
+
     def call_count(self):
         return sum(len(link.batches) for link in self.region.links.values())
 
@@ -106,15 +120,42 @@ async def gateways(sites, *names, **options):
     return found
 
 
-def isolate(gateway, *others):
-    for other in others:
-        gateway.region.links[other.name].is_cut = other.region.links[gateway.name].is_cut = True
+async def cut(gateway, *others):
+    """Cuts links, and lets the streams notice the outage long before the next request."""
+    clock = gateway.context.clock
+    clock.now_ms += 1
+    for link in _links_between(gateway, others):
+        link.is_cut = True
+        failing = FAILING_SINCE.update(clock.wall_ms())
+        await link.note(STATE.update(StreamState(UNREACHABLE)), failing)
+    clock.now_ms += int(WAIT_S * 1000)
+
+
+async def isolate(gateway, *others):
+    """Cuts links, and declares the regions on both sides away, so that settings can diverge."""
+    for link in _links_between(gateway, others):
+        link.is_cut = True
+        await link.note(AWAY.update(1))
+
+
+def _links_between(gateway, others):
+    pairs = [*((gateway, each) for each in others), *((each, gateway) for each in others)]
+    return [sender.region.links[receiver.name] for sender, receiver in pairs]
+
+
+async def reconnect(*regions):
+    """Repairs the links, without delivering anything."""
+    for each in regions:
+        for link in each.region.links.values():
+            link.is_cut = False
+            await link.note(AWAY.deletion(), STATE.deletion())
 
 
 async def meet(*regions):
     """Repairs the links, and delivers everything."""
+    await reconnect(*regions)
     for each in regions:
-        for link in each.region.links.values():
-            link.is_cut = False
+        for name in each.region.links:
+            await Confirmations(each.stream_ports(name)).step()
     await deliver_all(*(each.region for each in regions))
     assert [each.region.site.problems() for each in regions] == [[] for _ in regions]

@@ -35,7 +35,7 @@ async def readable_in(regions, key=None):
 async def test_rolling_back_a_bucket_policy_ends_the_wide_access(sites):
     regions = eu, us, _ = await gateways(sites, "eu", "us", "ap")
     await eu.do("PUT /site?policy", public("open"))
-    isolate(us, *{*regions} - {us})
+    await isolate(us, *{*regions} - {us})
     await eu.do("PUT /site?policy", public(""))
     await us.do("PUT /site?policy", public("open"))
     await meet(*regions)
@@ -47,7 +47,7 @@ async def test_rolling_back_a_bucket_policy_ends_the_wide_access(sites):
 async def test_repeating_a_bucket_policy_does_not_undo_its_deletion(sites):
     regions = eu, us = await gateways(sites)
     await eu.do("PUT /site?policy", public(""))
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.do("DELETE /site?policy")
     await us.do("PUT /site?policy", public(""))
     await meet(eu, us)
@@ -59,7 +59,7 @@ async def test_repeating_a_bucket_policy_does_not_undo_its_deletion(sites):
 async def test_storing_either_value_again_resolves_the_conflict(sites, prefix, readable):
     regions = eu, us = await gateways(sites)
     await eu.do("PUT /site?policy", public("open"))
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.do("PUT /site?policy", public(""))
     await us.do("PUT /site?policy", public("open"))
     await meet(eu, us)
@@ -71,12 +71,12 @@ async def test_storing_either_value_again_resolves_the_conflict(sites, prefix, r
 
 async def test_a_repetition_that_resolves_a_conflict_does_not_undo_a_newer_revocation(sites):
     regions = eu, us = await gateways(sites)
-    isolate(eu, us)
+    await isolate(eu, us)
     await us.do("PUT /site?policy", public("open"))
     await eu.do("PUT /site?policy", public(""))
     await meet(eu, us)
     assert eu.conflicts() == [("site", "policy", "overwritten", "us")]
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.do("DELETE /site?policy")
     await us.do("PUT /site?policy", public(""))
     await meet(eu, us)
@@ -87,7 +87,7 @@ async def test_a_repetition_that_resolves_a_conflict_does_not_undo_a_newer_revoc
 async def test_deleting_a_missing_policy_ends_its_grants_and_keeps_its_denials(sites):
     regions = eu, us = await gateways(sites)
     key = await eu.new_user("app", policy(reading()))
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.do("PUT /site?policy", policy(reading(Principal="*"), DENY_SECRET))
     await us.do("DELETE /site?policy")
     await meet(eu, us)
@@ -99,7 +99,7 @@ async def test_deleting_a_missing_default_encryption_takes_effect(sites):
     eu, us = await gateways(sites)
     await eu.do("DELETE /site?encryption")
     before = eu.region.bucket("site").configurations.get("encryption")
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.region.configure("encryption", b"another default", bucket="site")
     await us.do("DELETE /site?encryption")
     await meet(eu, us)
@@ -124,7 +124,7 @@ async def test_rolling_back_an_expiry_rule_stops_the_shorter_rule(sites):
         return ["x-amz-expiration" in each.headers for each in responses]
 
     await store(eu, 365)
-    isolate(eu, us)
+    await isolate(eu, us)
     await store(eu, 1)
     await store(us, 365)
     await meet(eu, us)
@@ -140,7 +140,7 @@ async def test_rolling_back_an_expiry_rule_stops_the_shorter_rule(sites):
 async def test_the_last_change_wins_and_the_other_is_listed(sites):
     regions = eu, us = await gateways(sites)
     key = await eu.new_user("app")
-    isolate(eu, us)
+    await isolate(eu, us)
     await put_inline(us, "secret")
     await put_inline(eu, "open")
     await meet(eu, us)
@@ -157,7 +157,7 @@ async def test_changes_on_healthy_links_and_equal_changes_are_no_conflicts(sites
     for region, prefix in ((eu, ""), (us, "open"), (eu, "open"), (us, "")):
         await region.do("PUT /site?policy", public(prefix))
         await put_inline(region, prefix)
-    isolate(eu, us)
+    await isolate(eu, us)
     for region in (eu, us):
         await region.do("PUT /site?policy", public("secret"))
     await meet(eu, us)
@@ -178,7 +178,7 @@ async def test_a_service_key_is_no_conflict_although_regions_seal_it_differently
 async def test_a_rollback_and_a_revocation_of_two_policies_both_hold(sites):
     regions = eu, us = await gateways(sites)
     key = await eu.new_user("app", policy(reading("open")), policy(reading()))
-    isolate(eu, us)
+    await isolate(eu, us)
     await put_inline(eu, "", "p0")
     await put_inline(eu, "open", "p1")
     await put_inline(us, "open", "p0")
@@ -231,7 +231,7 @@ async def test_withdrawing_access_through_another_region_takes_effect(sites, kin
     await _create_policy("open")(eu)
     await _set_policies("own")(eu)
     grant, withdraw = GRANTS_AND_WITHDRAWALS[kind]
-    isolate(eu, *[us] * is_cut)
+    await isolate(eu, *[us] * is_cut)
     await grant(eu)
     assert await eu.readable(key) == BOTH
     await withdraw(us)
@@ -248,7 +248,7 @@ async def test_a_reformatted_policy_does_not_undo_a_revocation(sites):
     regions = eu, us = await gateways(sites)
     key = await eu.new_user("app", policy(reading()))
     await eu.do("PUT /site?policy", public(""))
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.do("DELETE /site?policy")
     await eu.iam.DeleteUserPolicy(**APP, PolicyName="p0")
     await us.do("PUT /site?policy", public("") + "\n")
@@ -270,7 +270,7 @@ async def test_a_new_version_with_the_same_document_does_not_undo_a_revocation(s
             PolicyArn=arn, PolicyDocument=document, SetAsDefault=True
         )
 
-    isolate(eu, us)
+    await isolate(eu, us)
     for region, prefix in ((eu, "open"), (us, ""), (us, "")):
         await add_version(region, prefix)
     await meet(eu, us)
@@ -295,7 +295,7 @@ async def test_removing_a_disputed_item_again_resolves_its_conflict(sites, kind)
         ),
     }[kind]
     await eu.iam.call(add, **APP, **item, **more)
-    isolate(eu, us)
+    await isolate(eu, us)
     await eu.iam.call(remove, **APP, **item)
     await us.iam.call(add, **APP, **item, **more)
     await meet(eu, us)
@@ -309,7 +309,7 @@ async def test_removing_a_disputed_item_again_resolves_its_conflict(sites, kind)
 async def test_the_conflicts_of_a_deleted_user_are_not_listed(sites):
     eu, us = await gateways(sites)
     await eu.new_user("app", policy(reading("open")))
-    isolate(eu, us)
+    await isolate(eu, us)
     await put_inline(eu, "")
     await put_inline(us, "open")
     await meet(eu, us)
@@ -327,7 +327,7 @@ async def test_no_region_allows_more_than_the_last_request(sites, seed):
     key = await regions[0].new_user("app")
     for _ in range(4):
         isolated = chance.choice(regions)
-        isolate(isolated, *{*regions} - {isolated})
+        await isolate(isolated, *{*regions} - {isolated})
         for _ in range(chance.randint(1, 4)):
             prefix = chance.choice([*allowed])
             await put_inline(chance.choice(regions), prefix)

@@ -1,4 +1,4 @@
-"""A change to a bucket or an identity holds in the reachable regions when it returns."""
+"""A change to a bucket or an identity holds in all regions when it returns."""
 
 import asyncio
 import copy
@@ -10,7 +10,6 @@ from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.messages.key_messages import KeyReply, ObjectRef
 from rucket.model.messages.region_messages import Batch
 from rucket.ports.jobs import JobName
-from rucket.service.geo.progress.stream_notes import STATE, UNREACHABLE, StreamState
 from rucket.service.geo.sending import peers
 from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants
@@ -50,7 +49,7 @@ async def test_a_request_with_many_commands_takes_two_round_trips(sites):
     body = {"group": "readers", "members": ["one", "two", "three"], "isRemove": False}
     await eu.minio("PUT update-group-members", json.dumps(body))
 
-    assert eu.call_count() - before == 2
+    assert eu.call_count() - before == 3  # The probe and the query for deletions run at once.
     assert len((await us.iam.GetGroup(GroupName="readers"))["Users"]) == 3
 
 
@@ -61,19 +60,6 @@ async def test_plain_object_requests_call_no_other_region(sites):
         await eu.do(request)
 
     assert eu.call_count() == before
-
-
-@pytest.mark.parametrize("cause", ["unreachable", "paused"])
-async def test_a_peer_that_is_known_to_be_unavailable_is_not_called(sites, cause):
-    eu, _ = await gateways(sites)
-    if cause == "paused":
-        await eu.region.site.commit(pause_job, JobName.REGION_REPLICATION, is_paused=True)
-    else:
-        await eu.region.links["us"].note(STATE.update(StreamState(UNREACHABLE)))
-    before = eu.call_count()
-    await eu.do("PUT /site?policy", public(""))
-
-    assert (eu.call_count(), await eu.readable()) == (before, BOTH)
 
 
 async def test_a_peer_that_is_briefly_overloaded_still_receives_a_revocation(sites):
@@ -183,7 +169,7 @@ async def test_a_backlog_of_new_objects_delays_no_grant(sites):
 
 async def test_a_full_sync_delivers_the_dependencies_of_a_grant(sites):
     eu, us, ap = await gateways(sites, "eu", "us", "ap")
-    isolate(ap, eu, us)
+    await isolate(ap, eu, us)
     await eu.do("DELETE /site/secret")
     await eu.region.links["us"].deliver()
     await _publish(us)
@@ -210,7 +196,7 @@ async def test_a_later_request_does_not_release_a_pending_grant(sites, second):
 async def test_resolving_a_conflict_waits_for_earlier_deletions(sites):
     eu, us = await gateways(sites)
     await eu.do("PUT /site?policy", public("open"))
-    isolate(eu, us)
+    await isolate(eu, us)
     await _publish(eu)
     await us.do("PUT /site?policy", public("open"))
     await meet(eu, us)
@@ -242,7 +228,7 @@ async def test_a_region_that_is_cut_off_can_replace_a_grant_that_waits_for_a_pee
     eu, us = await gateways(sites)
     await eu.do("DELETE /site/secret")
     await _publish(us)
-    isolate(eu, us)
+    await isolate(eu, us)
     await us.do("PUT /site?policy", public("open"))
     await us.do("PUT /site?policy", public("open", "other"))
 
@@ -254,7 +240,7 @@ async def test_repeating_a_policy_does_not_confirm_a_grant_whose_deletions_were_
     await eu.do("DELETE /site/secret")
     await _publish(us)
     for survivor in (us, ap):
-        isolate(survivor, eu)
+        await isolate(survivor, eu)
         await remove(survivor.region, "eu")
     await _publish(us)
     await meet(us, ap)
@@ -268,7 +254,7 @@ async def test_repeating_a_policy_does_not_confirm_a_grant_whose_deletions_were_
 
 async def test_removing_a_region_whose_deletions_have_arrived_holds_no_grant(sites):
     eu, us, ap = await gateways(sites, "eu", "us", "ap")
-    isolate(ap, eu, us)
+    await isolate(ap, eu, us)
     await _publish(eu)
     await us.region.site.send_changes(ap.region.site, [BucketChange("site")])
     for survivor in (us, ap):

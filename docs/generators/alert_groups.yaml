@@ -12,7 +12,7 @@ rucket-servers:
     guide: docs/guides/troubleshooting.md#the-server-does-not-start
     steps:
       - Request `/minio/health/ready` from a node of the region. If the node responds, fix the path from Prometheus to the metrics port.
-      - If the region is down and you have other regions, direct clients to them.
+      - If the region is down and you have other regions, direct clients to them. If the outage will last, [declare the region away](../guides/regions.md#when-a-region-is-down).
       - Start the region's machines and services with their existing data. If a server does not start, read the last line of its log.
       - If the data is lost, follow [Disaster recovery](../guides/disaster-recovery.md).
   RucketRegionAbsent:
@@ -149,6 +149,8 @@ rucket-replication:
   RucketRegionBehind:
     summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
     description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
+  RucketRegionBlocksChanges:
+    summary: Region {{ $labels.exported_region }} does not confirm the changes of region {{ $labels.region }}
   RucketOutageFillsDevice:
     summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} may fill up while another region is unavailable
     description: The device has {{ $value | humanizePercentage }} free space, and expiry or purging waits for that region. See `rucket geo away --help`.

@@ -241,6 +241,7 @@ tests:
       - {series: 'rucket_replication_lag_seconds{region="eu", node="b", exported_region="us"}', values: "0x59 0+60x129 0x79"}
       - {series: 'rucket_region_comparison_differences{region="eu", node="a", exported_region="us", kind="undecided"}', values: "0x59 3x129 0x79"}
       - {series: 'rucket_region_held_buckets{region="eu", node="a", exported_region="us"}', values: "0x59 3x129 0x79"}
+      - {series: 'rucket_region_blocks_changes{region="eu", node="a", exported_region="us"}', values: "0x59 1x129 0x79"}
       - {series: 'rucket_storage_device_free_bytes{region="eu", node="a", path="/data"}', values: "30x269"}
       - {series: 'rucket_storage_device_used_bytes{region="eu", node="a", path="/data"}', values: "70x269"}
       - {series: 'rucket_region_lost_versions{region="eu", node="a", exported_region="us"}', values: "0x59 3x129 0x79"}
@@ -262,6 +263,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RucketRegionBehind"}', value: 1}
           - {labels: '{alertname="RucketOutageFillsDevice"}', value: 1}
+          - {labels: '{alertname="RucketRegionBlocksChanges"}', value: 1}
           - {labels: '{alertname="RucketRegionsDiffer"}', value: 1}
           - {labels: '{alertname="RucketRegionDataLost"}', value: 1}
           - {labels: '{alertname="RucketRegionComparisonOverdue"}', value: 1}

@@ -8,6 +8,7 @@ import typer
 
 from rucket.cli.admin.options import Column, print_table
 from rucket.cli.geo.comparison import format_time
+from rucket.cli.output.terminal_text import one_line
 
 _BOUNDS = {"at-least": "at least ", "at-most": "at most "}
 _DIRECTIONS = {"outgoing": "to", "incoming": "from"}
@@ -40,10 +41,21 @@ def print_backlogs(peers: list[dict[str, Any]]) -> None:
 
 
 def print_outage(peer: dict[str, Any]) -> None:
-    """Prints whether a peer is away, and whether lifecycle rules wait for it."""
+    """Prints whether a peer confirms changes or is away, and what waits for it."""
     name, since_ms = peer["name"], peer.get("away_since_ms")
     if since_ms is not None:
-        typer.echo(f"\n{name} has been away since {format_time(since_ms)}")
+        typer.echo(
+            f"\n{name} has been away since {format_time(since_ms)}. Changes succeed without it, so "
+            "keep clients out of that region until it has caught up."
+        )
+    if obstacle := peer.get("obstacle"):
+        typer.echo(
+            f"\nChanges to buckets and identities can get 503 because of {name}. "
+            f"{one_line(obstacle)}"
+        )
+    if count := peer.get("unconfirmed_changes"):
+        items = "1 bucket or identity" if count == 1 else f"{count:,} buckets or identities"
+        typer.echo(f"\nChanges to {items} are in force here, but {name} has not confirmed them.")
     if count := peer.get("held_buckets"):
         buckets = "1 bucket" if count == 1 else f"{count:,} buckets"
         typer.echo(

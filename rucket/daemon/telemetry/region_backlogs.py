@@ -10,7 +10,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.messages.backlog_messages import BacklogReport
 from rucket.observe.metrics.replication_metrics import BacklogMetrics
 from rucket.ports.tasks import next_poll
-from rucket.service.geo.outage import count_held_buckets, incoming_backlog
+from rucket.service.geo.outage import count_held_buckets, find_obstacle, incoming_backlog
 from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
 
@@ -64,9 +64,9 @@ class RegionBacklogs:
         outgoing = incoming = BacklogReport()
         try:
             is_away = context.index.read(lambda rows: AWAY.exists(rows, STREAM_PREFIX + name))
-            self._metrics.record_outage(
-                name, await count_held_buckets(context, name), is_away=is_away
-            )
+            is_blocking = bool(await find_obstacle(context, name, peer))
+            held_count = await count_held_buckets(context, name)
+            self._metrics.record_outage(name, held_count, is_away=is_away, is_blocking=is_blocking)
             if await self._is_leader():
                 incoming = await incoming_backlog(context, peer)
                 arguments = self._index, self._log, name

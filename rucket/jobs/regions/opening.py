@@ -11,7 +11,8 @@ waits for that peer, unless another peer serves clients. It then knows as much a
 
 A peer that has declared this region away must readmit it, as
 `rucket.service.geo.membership.absences` describes. An absent peer has probably made the same
-declaration. That peer is then left out only if it is away itself.
+declaration. That peer is then left out only if it is away itself. The same holds for a peer that
+refuses this region, because a peer does not wait for a region that it does not list.
 
 A backfill from its only peer completes a new region. In all other cases, only a comparison finds
 the changes that this region has made and lost, and the deleted versions that it has kept or
@@ -28,7 +29,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.jobs.runner import Job, StepResult, no_work
-from rucket.model.errors import OperatingError
+from rucket.model.errors import OperatingError, RegionRejectedError
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.ports.index import Table
@@ -95,6 +96,7 @@ class _Peer:
     Attributes:
         handshake: The peer's last response.
         absent_since_s: When the peer began to be absent or unjoined.
+        is_refusing: Whether the peer is running and refuses this region. It may not list it yet.
         has_skipped: Whether the peer may have made changes without this region after the barrier.
         ends_absence_ms: The peer's declaration that the next barrier ends.
     """
@@ -106,6 +108,7 @@ class _Peer:
     barrier_hlc: int = 0
     barrier_sent_s: float = -math.inf
     may_have_old_state: bool = False
+    is_refusing: bool = False
     has_skipped: bool = False
     ends_absence_ms: int = 0
 
@@ -222,6 +225,7 @@ class RegionOpening:
                 f"that this region lacks. Start that region. If it has no data or is lost, run "
                 f"{_OVERRIDE}"
             )
+            peer.is_refusing = isinstance(error, RegionRejectedError)
             self._mark_absent(peer, _Stage.ABSENT, wait, started_s)
             return
         if not handshake.joined_as:
@@ -284,18 +288,23 @@ class RegionOpening:
     def _may_leave_out_missing(self) -> bool:
         """Returns whether no missing peer can be making changes without this region."""
         sources = [each.handshake for each in self._peers.values() if each.is_source]
-        if not self._was_away or all(each and each.absences is None for each in sources):
-            return True
+        if all(each and each.absences is None for each in sources):
+            return True  # Release 0.7.0 never waits for a region.
         blocking = {
             name: peer
             for name, peer in self._peers.items()
-            if peer.stage is not _Stage.ARRIVED and not self._is_away(name)
+            if peer.stage is not _Stage.ARRIVED
+            and (self._was_away or peer.is_refusing)
+            and not self._is_away(name)
         }
         for name, peer in blocking.items():
+            problem, remedy = "is unavailable", "Restore the connection"
+            if peer.is_refusing:
+                problem, remedy = "refuses requests", "Check geo.regions there"
             peer.wait = (
-                f"region {name} is unavailable, and may still make changes without this region. "
-                f"Restore the connection. If that region is down, run `rucket geo away {name}` in "
-                "a region that serves clients"
+                f"region {name} {problem}, and may still make changes without this region. "
+                f"{remedy}. If that region is down, run `rucket geo away {name}` in a region that "
+                "serves clients"
             )
         return not blocking
 

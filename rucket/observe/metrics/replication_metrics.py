@@ -159,6 +159,11 @@ class BacklogMetrics:
         self._away = gauge(
             "rucket_region_away", "1 if an operator has declared the peer region away.", "region"
         )
+        self._blocking = gauge(
+            "rucket_region_blocks_changes",
+            "1 if the peer region does not confirm changes, and is not declared away.",
+            "region",
+        )
         self._held = gauge(
             "rucket_region_held_buckets",
             "Buckets whose objects cannot expire, because the peer region is unavailable.",
@@ -186,8 +191,11 @@ class BacklogMetrics:
                 metric.labels(region, direction, bucket).set(value)
         self._listed[region, direction] = set(lagging)
 
-    def record_outage(self, region: str, held_count: int, *, is_away: bool) -> None:
-        """Sets whether a region is away, and how many buckets cannot expire without it."""
+    def record_outage(
+        self, region: str, held_count: int, *, is_away: bool, is_blocking: bool
+    ) -> None:
+        """Sets whether a region is away or blocks changes, and how many buckets cannot expire."""
+        self._blocking.labels(region).set(is_blocking)
         self._away.labels(region).set(is_away)
         self._held.labels(region).set(held_count)
 

@@ -421,6 +421,14 @@ RULES: Final = (
         "If the local region failed permanently, the last {duration} of changes would be lost.",
     ),
     Rule(
+        "RucketRegionBlocksChanges",
+        _WARNING,
+        5 * _MINUTE,
+        above("rucket_region_blocks_changes", 0, "max by (region, exported_region)"),
+        "Region {region} does not confirm changes",
+        "Changes to buckets and identities get 503, and revocations may not apply in that region.",
+    ),
+    Rule(
         "RucketOutageFillsDevice",
         _WARNING,
         5 * _MINUTE,

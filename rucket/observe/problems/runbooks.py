@@ -324,10 +324,18 @@ RUNBOOKS: Final = {
         "`region-replication` job is not paused.",
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
     ),
+    "RucketRegionBlocksChanges": _runbook(
+        "regions.md#when-a-region-is-down",
+        "Run `rucket geo status`, which shows why the region does not confirm changes.",
+        "If the region is running, repair its link, its `geo.secret` or its clock.",
+        "If the region is down and has no clients, run `rucket geo away REGION`, read the "
+        "preview, and add `--yes`.",
+    ),
     "RucketOutageFillsDevice": _runbook(
         "regions.md#long-outages",
         "Run `rucket geo status` to see which region is unavailable, and bring it back if you can.",
         "Otherwise, run `rucket geo away REGION`, read the preview, and add `--yes`.",
+        "After a restart, lifecycle rules wait until you repeat that command.",
         "If the region is already away, add space. Remove the region if it is permanently lost.",
     ),
     "RucketRegionsDiffer": _runbook(

@@ -14,12 +14,15 @@ from rucket.service.declarations.applying import (
     restrict_access,
 )
 from rucket.service.declarations.plan import catch_up
+from rucket.service.geo.progress.stream_notes import AWAY, EXPIRY_WAIVER, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
 from rucket.state.cluster_version import cluster_version
+from rucket.state.regions.serving import OPENING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rucket.ports.index import Snapshot
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import Declarations
@@ -91,7 +94,8 @@ async def _await_regions(
 
     Across regions, the last write wins. Recreating a declared item here would therefore undo an
     operator's changes elsewhere, such as the deactivation of a key. For that reason, the wait has
-    no time limit. The node is ready in the meantime.
+    no time limit, except that it skips the regions that are away. The node is ready in the
+    meantime.
     """
     started_s, reported_s = context.clock.monotonic_s(), None
     peers = [_RegionProgress(context, region) for region in regions]
@@ -112,10 +116,22 @@ async def _await_regions(
             _logger.warning(
                 "The [declare] section will create items and widen access after this region has "
                 "caught up with these regions: %s. Run `rucket geo status` in each region to "
-                "check on replication.",
+                "check on replication. If a region is down, run `rucket geo away`.",
                 ", ".join(overdue),
             )
         await context.tasks.sleep(_POLL_INTERVAL_S if reported_s is None else _SLOW_POLL_INTERVAL_S)
+
+
+def _is_excused(snapshot: Snapshot, region: str) -> bool:
+    """Returns whether a peer is away, unless only `rucket geo serve` has declared that.
+
+    A region that was opened by an override may lack the items that the peer has restricted.
+    """
+    stream, opening = STREAM_PREFIX + region, OPENING.read(snapshot)
+    has_caught_up = opening is None or not opening.is_override
+    return AWAY.exists(snapshot, stream) and (
+        has_caught_up or EXPIRY_WAIVER.exists(snapshot, stream)
+    )
 
 
 class _RegionProgress:
@@ -133,6 +149,8 @@ class _RegionProgress:
         """
         context, local_region = self._context, self._context.settings.region
         with context.index.snapshot() as snapshot:
+            if _is_excused(snapshot, self.region.name):
+                return True
             received = received_position(snapshot, self.region.name)
         try:
             handshake = await context.tasks.run_blocking(self.region.handshake, local_region)

@@ -67,6 +67,32 @@ def test_both_regions_show_a_backlog(tmp_path, stack):
         wait_until(lambda s=server, m=series: float(metric(s, m) or 0) > 0, series)
 
 
+def test_the_status_explains_why_a_region_does_not_confirm(tmp_path, stack):
+    regions = Regions(tmp_path)
+    regions.start(stack)
+    other, server = regions.servers.values()
+
+    def await_status(*texts):
+        def shows_texts():
+            status = " ".join(rucket_output("geo", "status", "-e", server.endpoint).split())
+            return all(text in status for text in texts)
+
+        wait_until(shows_texts, f"a status with {texts}")
+
+    await_status("guarantees in force")
+    unconfirmed = f"guarantees not in force, because region {EU} does not confirm changes"
+    rucket_output("admin", "job", "pause", "region-replication", "-e", server.endpoint)
+    await_status(unconfirmed, "job resume region-replication")
+    rucket_output("admin", "job", "resume", "region-replication", "-e", server.endpoint)
+    other.stop()
+    other.config["geo"] = {**regions.geo, "secret": regions.geo["secret"][::-1]}
+    other.start()
+    await_status(unconfirmed, "geo.secret", f"rucket geo away {EU}")
+    wait_until(lambda: metric(server, "rucket_region_blocks_changes") == "1.0", "the metric")
+    rucket_output("geo", "away", EU, "--yes", "-e", server.endpoint)
+    await_status(f"not in force, because region {EU} is declared away")
+
+
 def test_objects_expire_once_the_home_region_is_declared_away(tmp_path, stack):
     regions = Regions(tmp_path, dict.fromkeys(NAMES, SHORT_DAYS))
     eu, us = regions.start(stack)

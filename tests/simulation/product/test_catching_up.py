@@ -175,6 +175,22 @@ def test_an_emptied_region_serves_without_a_silent_peer_only_if_another_peer_ser
     run((1, 1, 1), course)
 
 
+def test_a_new_region_stays_closed_until_every_running_peer_lists_it():
+    async def course(deployment, _workload):
+        _, unaware, added = deployment.regions.values()
+        others = unaware.others
+        unaware.others = tuple(name for name in others if name != added.name)
+        await unaware.reconfigure({})
+        empty = await refill(deployment, added)
+        (wait,) = (await stays_closed(deployment, empty))["waits"]
+        assert f"region {unaware.name} refuses requests" in wait
+        unaware.others = others
+        await unaware.reconfigure({})
+        await first_response(deployment, empty)
+
+    run((1, 1, 1), course)
+
+
 @pytest.mark.parametrize("is_first", [False, True], ids=["override", "first deployment"])
 def test_only_an_override_outlasts_the_proof_of_a_lost_disk(is_first):
     async def course(deployment, _workload):

@@ -404,6 +404,15 @@ groups:
       summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
       description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
       runbook: docs/reference/alerts.md#rucketregionbehind
+  - alert: RucketRegionBlocksChanges
+    expr: max by (region, exported_region) (rucket_region_blocks_changes) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.exported_region }} does not confirm the changes of region {{ $labels.region }}
+      description: Changes to buckets and identities get 503, and revocations may not apply in that region.
+      runbook: docs/reference/alerts.md#rucketregionblockschanges
   - alert: RucketOutageFillsDevice
     expr: |-
       rucket_storage_device_free_bytes

@@ -111,6 +111,9 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         incoming: The changes that this region has not received. None unless they were requested.
         away_since_ms: When an operator declared the region away. None unless it is away.
         held_buckets: The number of buckets whose lifecycle rules wait for the region.
+        obstacle: Why the region does not confirm changes, and the remedy. Empty if it is away.
+        unconfirmed_changes: The number of buckets and identities with a change that is in force
+            here, and that the region has not confirmed.
     """
 
     name: str
@@ -128,6 +131,8 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     incoming: BacklogReport | None = None
     away_since_ms: int | None = None
     held_buckets: int = 0
+    obstacle: str = ""
+    unconfirmed_changes: int = 0
 
 
 class GuaranteesView(msgspec.Struct, frozen=True):
@@ -179,7 +184,7 @@ class GeoView(msgspec.Struct, frozen=True):
 async def view_regions(context: GatewayContext) -> GeoView:
     """Returns the replication status of this region and of each other region.
 
-    `rucket.service.geo.outage` adds the incoming backlogs and the held buckets.
+    `rucket.service.geo.outage` adds the incoming backlogs and the effects of an outage.
     """
     assert context.offloading_index is not None, (
         "every gateway process has an offloading index reader"

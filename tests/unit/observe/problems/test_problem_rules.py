@@ -82,6 +82,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "RegionDataLost": [("region_lost_versions", 0, 1)],
     "RegionComparisonOverdue": [("region_comparison_timestamp_seconds", _NOW_S - 2 * _DAY_S, 0)],
     "RootKeysDiffer": [("region_root_key_differs", 0, 1)],
+    "RegionBlocksChanges": [("region_blocks_changes", 0, 1)],
     "RegionOutdated": [("region_outdated", 0, 1)],
     "RegionClockWrong": [("hlc_ahead_seconds", 1, 1), ("hlc_waits_total", 0, 1)],
     "ClockJumped": [("clock_jump_seconds", 0, 900)],

@@ -14,13 +14,16 @@ from rucket.model.errors import CommitUnknownError, ConfigurationError, RegionUn
 from rucket.model.messages.region_messages import RegionHandshake
 from rucket.model.records import StreamPosition
 from rucket.service.admin.quotas import get_quota
+from rucket.service.commits import store_notes
 from rucket.service.context import ApiBehavior, ServiceContext
 from rucket.service.declarations import startup
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
 from rucket.service.declarations.plan import Declarations
+from rucket.service.geo.membership.absences import declare_away
 from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.service.identity.users import find_credentials
 from rucket.state.commands import NoteStream
+from rucket.state.regions.serving import OPENING, Opening
 from rucket.state.rows import find_bucket
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, ROOT, SETTINGS, FakeClock
@@ -349,6 +352,25 @@ async def test_a_region_creates_nothing_before_it_has_the_changes_of_the_other_r
     for site in (old, new):
         assert not is_anything_missing(site.gateway, _declared())
         assert (find_credentials(site.gateway, "app") is None) == is_revoked
+
+
+@pytest.mark.parametrize("is_override", [False, True])
+async def test_declarations_do_not_wait_for_a_region_that_is_away(sites, monkeypatch, is_override):
+    monkeypatch.setattr(startup, "_POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(startup, "_SLOW_POLL_INTERVAL_S", 0)
+    site, peer = await sites.add("us"), _Peer(sites.clock, None)
+    opening = OPENING.update(Opening("new", 1, 0, is_override))
+    await store_notes(site.gateway, OPENING.stream, opening)
+    await declare_away(site.gateway, peer.name)
+
+    task = asyncio.create_task(startup.apply_at_startup(site.gateway, _declared(), [peer], list))
+    if is_override:
+        await peer.has_kept_waiting.wait()
+        assert find_bucket(site.index, "photos") is None
+        await declare_away(site.gateway, peer.name, waives_expiry=True)
+    await task
+
+    assert not is_anything_missing(site.gateway, _declared())
 
 
 async def test_a_node_is_not_ready_before_its_declarations_are_applied(sites: Sites) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.service.health.region_condition import Degradation
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.operation import S3Response
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 HEALTH_PREFIX: Final = b"/minio/health/"
 
 _REGION_HEADER: Final = "x-rucket-region"
+_DEGRADED_HEADER: Final = "x-rucket-degraded"
 _ALL_PEERS: Final = "*"
 _OK: Final = 200
 _NOT_FOUND: Final = 404
@@ -33,10 +35,7 @@ async def health_response(
     if route == b"live":
         return S3Response()
     if route == b"ready":
-        is_for_node = parse_query(raw_query).get("scope") == "node"
-        is_ready = await (checks.is_node_ready() if is_for_node else checks.is_ready())
-        status = _OK if is_ready else _UNAVAILABLE
-        return S3Response(status, [(_REGION_HEADER, checks.peer_barriers.region)])
+        return await _ready_response(checks, parse_query(raw_query).get("scope"))
     if route == b"caught-up":
         return S3Response(await _caught_up_status(checks, parse_query(raw_query).get("from")))
     if route not in (b"cluster", b"cluster/read"):
@@ -48,6 +47,16 @@ async def health_response(
     return S3Response()
 
 
+async def _ready_response(checks: HealthChecks, scope: str | None) -> S3Response:
+    headers = [(_REGION_HEADER, checks.peer_barriers.region)]
+    if scope == "node":
+        return S3Response(_OK if await checks.is_node_ready() else _UNAVAILABLE, headers)
+    degradations = await checks.degradations()
+    if degradations:
+        headers.append((_DEGRADED_HEADER, ",".join(degradations)))
+    return S3Response(_UNAVAILABLE if degradations is None else _OK, headers)
+
+
 async def _caught_up_status(checks: HealthChecks, listed: str | None) -> int:
     """Checks the lag, or that this region has all writes of the comma-separated `listed`."""
     barriers = checks.peer_barriers
@@ -55,7 +64,13 @@ async def _caught_up_status(checks: HealthChecks, listed: str | None) -> int:
     sources = set(names) - {barriers.region}
     if not sources.issubset(barriers.peer_names):
         return _NOT_FOUND
-    if not await checks.is_ready():
+    degradations = await checks.degradations()
+    if degradations is None:
         return _UNAVAILABLE
-    check = barriers.has_caught_up() if listed is None else barriers.has_all_writes(sources)
-    return _OK if await check else _UNAVAILABLE
+    if listed is not None:
+        return _OK if await barriers.has_all_writes(sources) else _UNAVAILABLE
+    if not await barriers.has_caught_up():
+        return _UNAVAILABLE
+    # Lost data counts as a lag, unless the clients have no other region to use.
+    lacks_data = Degradation.READS in degradations and barriers.has_reachable_peer
+    return _UNAVAILABLE if lacks_data else _OK

@@ -222,7 +222,7 @@ class RucketProcess:
 
     def is_ready(self) -> bool:
         """Whether the health page says at this moment that the server can commit."""
-        return self._is_healthy("ready")
+        return self._is_healthy("ready") and self._is_healthy("ready?scope=node")
 
     def wait_live(self, timeout_s: float = READY_TIMEOUT_S) -> None:
         """Return as soon as the server answers, whether or not it can commit.

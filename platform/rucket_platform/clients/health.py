@@ -26,6 +26,7 @@ _LIVE = "/minio/health/live"
 _READY = "/minio/health/ready"
 _CAUGHT_UP = "/minio/health/caught-up"
 _REGION_HEADER = "x-rucket-region"
+_DEGRADED_HEADER = "x-rucket-degraded"
 
 
 class Health(StrEnum):
@@ -36,9 +37,23 @@ class Health(StrEnum):
     UNREACHABLE = "unreachable"
 
 
+class RegionProbe(NamedTuple):
+    """The result of a readiness probe, with what the node reports about its region.
+
+    Attributes:
+        region: The region's name. Empty if the server's release does not report it.
+        degradations: What fails although the node is ready: `reads`, `writes` or `commits`.
+    """
+
+    health: Health
+    region: str = ""
+    degradations: frozenset[str] = frozenset()
+
+
 class _Response(NamedTuple):
     status: int | None
     region: str = ""
+    degraded: str = ""
 
 
 @cache
@@ -52,20 +67,16 @@ def _unverified_context() -> ssl.SSLContext:
 
 def probe(endpoint: str, *, timeout_s: float, proxy: str | None = None) -> Health:
     """Probe the readiness of `endpoint` once."""
-    return probe_region(endpoint, timeout_s=timeout_s, proxy=proxy)[0]
+    return probe_region(endpoint, timeout_s=timeout_s, proxy=proxy).health
 
 
-def probe_region(
-    endpoint: str, *, timeout_s: float, proxy: str | None = None
-) -> tuple[Health, str]:
-    """Probe the readiness of `endpoint` once, and also return the name of its region.
-
-    The name is empty if the server's release does not report it.
-    """
-    status, region = _send_request(endpoint, _READY, timeout_s, proxy)
+def probe_region(endpoint: str, *, timeout_s: float, proxy: str | None = None) -> RegionProbe:
+    """Probe the readiness of `endpoint` once, and also return the state of its region."""
+    status, region, degraded = _send_request(endpoint, _READY, timeout_s, proxy)
     if status is None:
-        return Health.UNREACHABLE, ""
-    return Health.READY if status == HTTPStatus.OK else Health.NOT_READY, region
+        return RegionProbe(Health.UNREACHABLE)
+    health = Health.READY if status == HTTPStatus.OK else Health.NOT_READY
+    return RegionProbe(health, region, frozenset(filter(None, degraded.split(","))))
 
 
 def has_all_writes(endpoint: str, sources: Sequence[str], *, timeout_s: float) -> bool | None:
@@ -85,7 +96,7 @@ def has_all_writes(endpoint: str, sources: Sequence[str], *, timeout_s: float) -
 def is_node_ready(endpoint: str, *, timeout_s: float) -> bool:
     """Return whether a node has started and can be administered.
 
-    Unlike `probe`, this also succeeds while the node's region is catching up.
+    Unlike `probe`, this also succeeds while the region is catching up or cannot read objects.
     """
     return _send_request(endpoint, f"{_READY}?scope=node", timeout_s).status == HTTPStatus.OK
 
@@ -125,7 +136,8 @@ def _send_request(
                 target, headers = f"http://{url.netloc}{target}", proxy_headers(proxy)
         connection.request("GET", target, headers=headers)
         with connection.getresponse() as response:
-            return _Response(response.status, response.getheader(_REGION_HEADER, ""))
+            values = (response.getheader(name, "") for name in (_REGION_HEADER, _DEGRADED_HEADER))
+            return _Response(response.status, *values)
     except OSError, HTTPException:
         return _Response(None)
     finally:

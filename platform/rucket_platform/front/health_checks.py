@@ -65,10 +65,12 @@ class HealthChecker:
 
     async def _probe(self, node: Node) -> Health:
         loop = asyncio.get_running_loop()
-        health, s3_region = await loop.run_in_executor(
+        health, s3_region, degradations = await loop.run_in_executor(
             self._threads, lambda: probe_region(node.endpoint, timeout_s=_RESPONSE_TIMEOUT_S)
         )
         if health is not Health.UNREACHABLE:
             node.s3_region = s3_region
+        if health is Health.READY:
+            node.record_degradations(degradations)
         node.record_check(is_ready=health is Health.READY)
         return health

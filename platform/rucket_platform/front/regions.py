@@ -20,6 +20,13 @@ _CHECKS_TO_CHANGE_STATE = 2
 A single result may be a transient error.
 """
 
+DEGRADED_S_MAX = 10.0
+"""How long the clients stay in a degraded region, because the cause may be transient."""
+
+_WRITES = "writes"
+_COMMITS = "commits"
+_DESCRIPTIONS = {"reads": "cannot read some objects", _WRITES: "cannot store new objects"}
+
 _PROBATION_S = 10.0
 _DOUBLINGS_MAX = 5
 _STABLE_S = 600.0
@@ -36,6 +43,7 @@ class Node:
         last_sequence: The sequence number of the node's most recent connection.
         receives_client_addresses: Whether each connection starts with a PROXY protocol header.
         s3_region: The name of the region, as the node reports it.
+        degradations: See `rucket_platform.clients.health.RegionProbe`.
     """
 
     endpoint: str
@@ -46,6 +54,8 @@ class Node:
     is_healthy: bool = False
     receives_client_addresses: bool = False
     s3_region: str = ""
+    degradations: frozenset[str] = frozenset()
+    _last_degradations: frozenset[str] = frozenset()
     # The initial state is only a guess, so the first check alone can change it.
     _opposite_result_count: int = _CHECKS_TO_CHANGE_STATE - 1
 
@@ -58,6 +68,12 @@ class Node:
         if self._opposite_result_count == _CHECKS_TO_CHANGE_STATE:
             self.is_healthy = is_ready
             self._opposite_result_count = 0
+
+    def record_degradations(self, degradations: frozenset[str]) -> None:
+        """Record the report of a ready node. A healthy node must report a change twice."""
+        if degradations == self._last_degradations or not self.is_healthy:
+            self.degradations = degradations
+        self._last_degradations = degradations
 
     def mark_unhealthy(self) -> None:
         """Mark the node unhealthy immediately, because it refused a connection."""
@@ -74,6 +90,7 @@ class Region:
         recovered_s: The time of the region's last recovery. Negative infinity if it has never been
             down.
         failure_count: How often the region has failed since it last stayed up for `_STABLE_S`.
+        degraded_s: Since when the region has been degraded. Infinity unless it is up and degraded.
     """
 
     name: str
@@ -81,11 +98,32 @@ class Region:
     was_up: bool | None = None
     recovered_s: float = -math.inf
     failure_count: int = 0
+    degraded_s: float = math.inf
 
     @property
     def is_up(self) -> bool:
         """Whether any node is healthy."""
         return any(node.is_healthy for node in self.nodes)
+
+    @property
+    def degradations(self) -> frozenset[str]:
+        """What fails on all healthy nodes."""
+        reports = [node.degradations for node in self.nodes if node.is_healthy]
+        return frozenset.intersection(*reports) if reports else frozenset()
+
+    @property
+    def can_write(self) -> bool:
+        """Whether the region is up, and is neither full nor read-only."""
+        return self.is_up and _WRITES not in self.degradations
+
+    def describe_degradations(self) -> str:
+        """Return a clause such as `region eu cannot store new objects`."""
+        found = [text for name, text in _DESCRIPTIONS.items() if name in self.degradations]
+        return f"region {self.name} {' and '.join(found) or 'is degraded'}"
+
+    def is_better_than(self, other: Region) -> bool:
+        """Return whether this region can write, and fails fewer kinds of requests than `other`."""
+        return self.can_write and self.degradations < other.degradations
 
     @property
     def s3_region(self) -> str:
@@ -156,20 +194,53 @@ class Regions:
         """Return whether a region has recovered too recently for clients to return to it."""
         return self.now_s() - region.recovered_s < self.probation_s(region)
 
+    def has_stayed_degraded(self, region: Region) -> bool:
+        """Return whether a region has been degraded for so long that its clients should leave."""
+        return self.now_s() - region.degraded_s >= DEGRADED_S_MAX
+
     def report_changes(self) -> None:
-        """Log the regions whose state has changed, and fail over if the active region is down."""
+        """Log the regions whose state has changed, and fail over if the active region fails."""
         for region in self.regions:
             if region.is_up != region.was_up:
                 self._record_change(region)
-        if self.active is None or self.active.is_up:
+            self._record_degradation(region)
+        if self.active is None or not (fallbacks := self._fallbacks(self.active)):
             return
-        if healthy := [region for region in self.regions if region.is_up]:
-            # The region that has been up the longest has missed the fewest writes.
-            fallback = min(healthy, key=lambda region: region.recovered_s)
-            _logger.warning(
-                "clients fail over from region %s to region %s", self.active.name, fallback.name
-            )
-            self.move_to(fallback)
+        # The region that has been up the longest has missed the fewest writes.
+        fallback = min(
+            fallbacks, key=lambda it: (not it.can_write, len(it.degradations), it.recovered_s)
+        )
+        _logger.warning(
+            "clients fail over from region %s to region %s", self.active.name, fallback.name
+        )
+        self.move_to(fallback)
+
+    def _fallbacks(self, active: Region) -> list[Region]:
+        """Return the regions that may get the clients without confirming the clients' writes."""
+        if not active.is_up:
+            return [region for region in self.regions if region.is_up]
+        # A confirmation needs a commit in the active region, so waiting for one would not help.
+        if _COMMITS in active.degradations and self.has_stayed_degraded(active):
+            return [region for region in self.regions if region.is_better_than(active)]
+        return []
+
+    def _record_degradation(self, region: Region) -> None:
+        if region.degradations:
+            if region.degraded_s == math.inf:
+                region.degraded_s = self.now_s()
+                _logger.warning("%s", region.describe_degradations())
+            return
+        if region.is_up and region.degraded_s != math.inf:
+            _logger.info("region %s is no longer degraded", region.name)
+            if self.has_stayed_degraded(region):
+                self._count_failure(region, region.degraded_s)
+                region.recovered_s = self.now_s()
+        region.degraded_s = math.inf
+
+    @staticmethod
+    def _count_failure(region: Region, failed_s: float) -> None:
+        was_stable = failed_s - region.recovered_s >= _STABLE_S
+        region.failure_count = 1 if was_stable else region.failure_count + 1
 
     def _record_change(self, region: Region) -> None:
         if region.is_up:
@@ -177,7 +248,6 @@ class Regions:
                 region.recovered_s = self.now_s()
             _logger.info("region %s is up", region.name)
         else:
-            was_stable = self.now_s() - region.recovered_s >= _STABLE_S
-            region.failure_count = 1 if was_stable else region.failure_count + 1
+            self._count_failure(region, self.now_s())
             _logger.warning("region %s is down: none of its nodes is ready", region.name)
         region.was_up = region.is_up

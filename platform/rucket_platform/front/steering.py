@@ -1,4 +1,4 @@
-"""Decides when clients leave a healthy region: for a failback, or because the operator asks.
+"""Decides when clients leave a ready region: for a failback, for a degradation, or on request.
 
 A failover needs no decision, and `rucket_platform.front.regions` performs it at once.
 """
@@ -98,7 +98,7 @@ class Steering:
             if request is not None and request.id != self._routing.answered:
                 await self._obey(request)
             else:
-                await self._fail_back()
+                await self._move_to_better_region()
                 await self._forget_earlier_regions()
             await asyncio.sleep(_POLL_S)
 
@@ -126,17 +126,21 @@ class Steering:
         if all(results) and regions.active is active and self._earlier == earlier:
             self._update(replace(self._routing, earlier=[]))
 
-    # --- Failback
+    # --- Failback, and leaving a degraded region
 
-    async def _fail_back(self) -> None:
-        regions = self._regions
+    async def _move_to_better_region(self) -> None:
+        regions, source = self._regions, self._source
         ranked = sorted(regions.regions, key=lambda region: region.name != self._routing.pinned)
-        better = ranked[: ranked.index(self._source)]
+        position = ranked.index(source)
+        better = ranked[:position]
+        if regions.has_stayed_degraded(source):
+            better += [each for each in ranked[position:] if each.is_better_than(source)]
         if better and regions.now_s() < self._next_attempt_s:
             return
         reasons = []
         for target in better:
             try:
+                self._require_no_worse(target)
                 self._require_stable(target)
                 interrupts = self._blocked_count >= _PATIENT_ATTEMPTS
                 await self._move(target, interrupts=interrupts)
@@ -145,6 +149,11 @@ class Steering:
             else:
                 return
         self._report_waiting("; ".join(reasons))
+
+    def _require_no_worse(self, target: Region) -> None:
+        is_worse = not (target.can_write and target.degradations <= self._source.degradations)
+        if target.is_up and is_worse:
+            raise PostponedError(target.describe_degradations())
 
     def _require_stable(self, target: Region) -> None:
         if target.is_up and self._regions.is_on_probation(target):
@@ -184,6 +193,8 @@ class Steering:
         interrupts = request.interrupts or request.is_forced
         if target is (source := self._source):
             return None
+        if target.is_up and source.is_better_than(target):  # The clients would soon leave again.
+            raise PostponedError(target.describe_degradations())
         while target is not self._regions.active:
             pause_count = self._vain_pause_count
             try:

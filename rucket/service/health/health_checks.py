@@ -6,6 +6,7 @@ serve. If a check contacts a device or another node, concurrent requests share a
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -15,6 +16,8 @@ from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quo
 from rucket.service.geo.requests.peer_barriers import PeerBarriers
 from rucket.service.geo.serving.gate import gate_of
 from rucket.service.health.minority_reads import await_readable
+from rucket.service.health.object_reads import Readability
+from rucket.service.health.region_condition import Degradation, RegionCondition
 from rucket.service.health.upgrade_gate import UpgradeGate
 from rucket.service.settings_checks.settings_guard import guard_of
 from rucket.service.shared_work import SharedWork
@@ -46,6 +49,9 @@ CAUGHT_UP_S: Final = 1.0
 """A node has caught up once a read barrier completes within this time."""
 
 _PROBE_WAIT_S: Final = 0.5
+
+_CONNECTING_S: Final = 5.0
+"""How long a new gateway may need to connect to its node process."""
 
 
 class _SharedCheck:
@@ -88,21 +94,52 @@ class HealthChecks:
         self._storage = _SharedCheck(context, "write-health", self._has_storage)
         self._survey = _SharedCheck(context, "maintenance-health", self._is_ok_to_stop)
         self._next_survey_s = 0.0
+        self._condition = RegionCondition(context, self._storage.passes)
+        self._connected_s = context.clock.monotonic_s() + _CONNECTING_S
         self.peer_barriers = PeerBarriers(context)
 
     async def is_ready(self) -> bool:
         """Returns whether a load balancer should send requests to this node."""
-        return await self.is_node_ready() and self._serves_clients()
+        return await self.degradations() is not None
+
+    async def degradations(self) -> list[Degradation] | None:
+        """Returns what a ready node cannot do for its clients, or None if it is not ready."""
+        if not (await self._has_metadata() and self._serves_clients()):
+            return None
+        can_commit = not await self._is_database_read_only()
+        if can_commit and not await self._accepts_commands():
+            context = self._context
+            # Unlike a cluster node, a single server has every acknowledged write in its index.
+            if context.cluster is not None or context.clock.monotonic_s() < self._connected_s:
+                return None
+            can_commit = False
+        elif can_commit:
+            self._connected_s = -math.inf
+        condition = await self._condition.current()
+        if condition.reads is Readability.FAILED:
+            return None
+        applies = {
+            Degradation.READS: condition.reads is Readability.PARTIAL,
+            Degradation.WRITES: not (can_commit and condition.has_storage),
+            Degradation.COMMITS: not can_commit,
+        }
+        return [each for each in Degradation if applies[each]]
 
     async def is_node_ready(self) -> bool:
-        """Like `is_ready`, but also true while the node's region is catching up."""
+        """Returns whether this node can be administered.
+
+        The result ignores a catch-up and unreadable objects, because their remedies need the node.
+        """
+        if not await self._has_metadata():
+            return False
+        return await self._is_database_read_only() or await self._accepts_commands()
+
+    async def _has_metadata(self) -> bool:
         if self._quorum is not None and not await self._quorum.has_quorum():
             return False
         if self._capacity is not None and not self._capacity.is_healthy():
             return False
-        if not (self._is_configured() and await self._can_look_up()):
-            return False
-        return await self._is_database_read_only() or await self._accepts_commands()
+        return self._is_configured() and await self._can_look_up()
 
     async def has_caught_up(self) -> bool:
         """Returns whether this node has applied all acknowledged writes."""
@@ -115,6 +152,11 @@ class HealthChecks:
             and await self._reading.passes()
             and await self._can_look_up()
             and self._serves_clients()
+            # A machine that has lost too many disks keeps serving the objects that remain.
+            and (
+                self._context.machine is not None
+                or (await self._condition.current()).reads is not Readability.FAILED
+            )
         )
 
     async def can_write(self) -> bool:

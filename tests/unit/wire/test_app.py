@@ -169,15 +169,30 @@ class TestErrors:
 class TestHealth:
     """Health checks need no credentials."""
 
-    async def test_ready_means_able_to_commit(self) -> None:
-        """Live while it answers, ready only while commits are taken."""
+    async def test_a_node_is_ready_only_while_it_can_commit(self) -> None:
         setting = Setting()
-        ready = await setting.nobody.request("GET", "/minio/health/ready")
+        ready = await setting.nobody.request("GET", "/minio/health/ready?scope=node")
         setting.node.commits.is_ready = False
-        not_ready = await setting.nobody.request("GET", "/minio/health/ready")
+        not_ready = await setting.nobody.request("GET", "/minio/health/ready?scope=node")
         live = await setting.nobody.request("GET", "/minio/health/live")
 
         assert [ready.status, not_ready.status, live.status] == [200, 503, 200]
+
+    async def test_a_read_only_server_stays_ready_and_reports_the_degradation(self) -> None:
+        setting = Setting()
+        healthy = await setting.nobody.request("GET", "/minio/health/ready")
+        setting.node.commits.is_ready = False
+        read_only = await setting.nobody.request("GET", "/minio/health/ready")
+
+        assert (healthy.status, read_only.status) == (200, 200)
+        assert "x-rucket-degraded" not in healthy.headers
+        assert read_only.headers["x-rucket-degraded"] == "writes,commits"
+
+    async def test_a_starting_server_is_not_ready_before_it_can_commit(self) -> None:
+        setting = Setting()
+        setting.node.commits.is_ready = False
+
+        assert (await setting.nobody.request("GET", "/minio/health/ready")).status == 503
 
     async def test_a_single_server_that_refuses_commits_can_still_read(self) -> None:
         setting = Setting()

@@ -57,6 +57,11 @@ class PeerBarriers:
         self._last = _Round(-math.inf, {})
         self._work = SharedWork(context.tasks, "peer-barriers", self._run_round)
 
+    @property
+    def has_reachable_peer(self) -> bool:
+        """Whether any peer placed a barrier in the last round."""
+        return bool(self._last.arrivals)
+
     async def has_caught_up(self) -> bool:
         """Returns whether this region lags at most `LAG_S_MAX` behind each reachable peer."""
         # A peer that was unreachable may have returned with a backlog.

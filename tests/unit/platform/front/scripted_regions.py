@@ -23,10 +23,11 @@ class ScriptedRegion:
         self.name = name
         self.is_ready = self.has_writes = True
         self.is_old = False
+        self.degraded = ""
         self.lacks_writes_of = set()
         self.port = 0
         self.paths = []
-        self.check_count = 0
+        self.check_count = self.probe_count = 0
         self.may_respond = asyncio.Event()
         self.before_confirming = None
 
@@ -35,11 +36,13 @@ class ScriptedRegion:
             while True:
                 status = await self._status((await reader.readuntil(b"\r\n\r\n")).split()[1])
                 header = "" if self.is_old else f"x-rucket-region: {self.name}\r\n"
+                header += f"x-rucket-degraded: {self.degraded}\r\n" if self.degraded else ""
                 head = f"HTTP/1.1 {status} X\r\n{header}content-length: 2\r\n\r\n"
                 writer.write((head + self.name).encode())
 
     async def _status(self, path):
         if path.endswith(b"/ready"):
+            self.probe_count += 1
             return 200 if self.is_ready else 503
         if b"/caught-up" in path:
             self.check_count += 1

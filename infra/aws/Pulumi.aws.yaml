@@ -7,6 +7,7 @@ config:
     ssh_public_key: "" # your public key, such as the contents of ~/.ssh/id_ed25519.pub
     operators: [] # networks from which you deploy, such as 203.0.113.7/32
     clients: [] # networks that may connect to the load balancers
+    dns_failover: false # whether Route 53's health checkers may connect too
     on_call: [] # ARNs of users and roles that may restart the machines
     instance_type: m7g.large # a Nitro type. Three of these exceed AWS's default quota of 5 vCPUs.
     disk_gib: 500

@@ -24,6 +24,24 @@ _SSH_PORT = 22
 
 
 @dataclass(frozen=True, slots=True)
+class _PrefixList:
+    """Address ranges that AWS maintains for one of its services."""
+
+    service: str
+
+    def id_in(self, site: Site) -> str:
+        name = f"com.amazonaws.{site.aws_region}.{self.service}"
+        found: str = aws.ec2.get_managed_prefix_list(name=name, region=site.region_override).id
+        return found
+
+    def __str__(self) -> str:
+        return self.service
+
+
+_HEALTH_CHECKERS = _PrefixList("route53-healthchecks")
+
+
+@dataclass(frozen=True, slots=True)
 class _Rule:
     """Allows TCP connections. AWS rejects two rules that differ only in their purpose."""
 
@@ -31,7 +49,7 @@ class _Rule:
     purpose: str = field(compare=False)
     port: int
     direction: Literal["from", "to"]
-    peer: IPv4Network | aws.ec2.SecurityGroup
+    peer: IPv4Network | _PrefixList | aws.ec2.SecurityGroup
 
 
 def create_rules(
@@ -71,8 +89,11 @@ def _rules_within_region(
             yield _Rule(nodes, "cluster", port, "to", nodes)
     for destination in settings.outgoing:
         yield _Rule(nodes, "outgoing", destination.port, "to", destination.network)
+    listener = listener_port(network.site, topology)
     for client in settings.clients:
-        yield _Rule(balancer, "clients", listener_port(network.site, topology), "from", client)
+        yield _Rule(balancer, "clients", listener, "from", client)
+    if settings.dns_failover:  # If all of its checks fail, Route 53 stays with the primary record.
+        yield _Rule(balancer, "health-checks", listener, "from", _HEALTH_CHECKERS)
 
 
 def _rules_between_regions(network: Network, other: Site, topology: Topology) -> Iterator[_Rule]:
@@ -100,7 +121,8 @@ def _rules_between_regions(network: Network, other: Site, topology: Topology) ->
 
 def _create_rule(rule: _Rule, site: Site) -> pulumi.CustomResource:
     peer = rule.peer
-    peer_name = str(peer) if isinstance(peer, IPv4Network) else peer.pulumi_resource_name
+    group = None if isinstance(peer, IPv4Network | _PrefixList) else peer
+    peer_name = str(peer) if group is None else group.pulumi_resource_name
     is_ingress = rule.direction == "from"
     create = aws.vpc.SecurityGroupIngressRule if is_ingress else aws.vpc.SecurityGroupEgressRule
     resource: pulumi.CustomResource = create(
@@ -111,7 +133,8 @@ def _create_rule(rule: _Rule, site: Site) -> pulumi.CustomResource:
         from_port=rule.port,
         to_port=rule.port,
         cidr_ipv4=str(peer) if isinstance(peer, IPv4Network) else None,
-        referenced_security_group_id=None if isinstance(peer, IPv4Network) else peer.id,
+        prefix_list_id=peer.id_in(site) if isinstance(peer, _PrefixList) else None,
+        referenced_security_group_id=None if group is None else group.id,
         description=rule.purpose,
     )
     return resource

@@ -66,6 +66,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         certificate: The ARN of a TLS certificate in AWS Certificate Manager.
         on_call: The ARNs of users and roles that may assume the role for restarting machines.
         cross_zone: Whether each zone of the load balancer also routes to nodes in other zones.
+        dns_failover: Whether Route 53's health checkers may connect to the load balancers.
         regions: Overrides by the name of the Rucket region.
     """
 
@@ -80,6 +81,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
     certificate: str | None = None
     on_call: tuple[str, ...] = ()
     cross_zone: bool = False
+    dns_failover: bool = False
     regions: Mapping[str, RegionSettings] = Field(default_factory=dict)
 
     @field_validator("ssh_public_key")

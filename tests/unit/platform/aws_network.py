@@ -13,6 +13,9 @@ The model follows the Amazon VPC documentation:
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
+HEALTH_CHECKER_ADDRESS = "203.0.113.53"
+"""Stands for the addresses in Route 53's managed prefix list."""
+
 
 @dataclass(frozen=True)
 class Interface:
@@ -128,6 +131,8 @@ class AwsNetwork:
             and (
                 ip_address(peer_address) in ip_network(rule["cidr_ipv4"])
                 if "cidr_ipv4" in rule
+                else peer_address == HEALTH_CHECKER_ADDRESS
+                if "prefix_list_id" in rule
                 else rule["referenced_security_group_id"] in peer_groups
             )
             for rule in self._named(f"SecurityGroup{direction}Rule").values()

@@ -128,6 +128,9 @@ class Cloud(Engine):
                 if (quota := self._quotas.get(region, 1000)) is None:
                     raise PermissionError("AccessDeniedException")
                 return {"value": float(quota)}
+            case "get_managed_prefix_list":
+                assert arguments["name"] == f"com.amazonaws.{region}.route53-healthchecks"
+                return {"id": f"pl-route53-{region}"}
             case "get_ami":
                 image = next(x for x in _IMAGES if any(fnmatch(x, y) for y in filters["name"]))
                 suffix = f"-{arguments['region']}" if arguments.get("region") else ""

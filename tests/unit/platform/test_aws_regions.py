@@ -5,12 +5,13 @@ import re
 from itertools import permutations
 
 import pytest
+import yaml
 
 from rucket.config.tables.cluster import ClusterSettings
 from rucket.config.tables.geo import GeoSettings
 from tests.support.paths import REPOSITORY
 from tests.unit.platform import aws_schema
-from tests.unit.platform.aws_network import AwsNetwork, Interface
+from tests.unit.platform.aws_network import HEALTH_CHECKER_ADDRESS, AwsNetwork, Interface
 from tests.unit.platform.aws_stacks import RELEASED, run_program, stack_config, template
 
 OPERATOR, CLIENT, STRANGER = map(Interface, ("203.0.113.7", "198.51.100.9", "203.0.113.99"))
@@ -111,6 +112,22 @@ def test_only_listed_networks_reach_the_deployment_and_nodes_reach_no_outsider(t
         assert network.open_ports(host, STRANGER.public) == set()
     for balancer in network.balancers.values():
         assert open_ports(balancer.public) == [set(), {443}, set()]
+
+
+def test_route_53_reaches_the_load_balancers_only_with_the_setting_in_the_manual(three_regions):
+    page = (REPOSITORY / "docs/guides/deploy-aws.md").read_text()
+    setting = yaml.safe_load(re.search(r"`(dns_failover: \w+)`", page)[1])
+    report = run_program(stack_config(template(), setting))
+    checker, network = Interface(HEALTH_CHECKER_ADDRESS), AwsNetwork(report)
+
+    for balancer in network.balancers.values():
+        assert network.open_ports(checker, balancer.public) == {443}
+        assert not network.open_ports(STRANGER, balancer.public)
+    assert not any(network.open_ports(checker, host.public) for host in network.hosts.values())
+    lists = {one["prefix_list_id"] for one in report["given"].values() if "prefix_list_id" in one}
+    assert lists == {"pl-route53-eu-central-1", "pl-route53-us-east-1"}
+    closed = AwsNetwork(three_regions)
+    assert not any(closed.open_ports(checker, each.public) for each in closed.balancers.values())
 
 
 def test_each_load_balancer_reaches_only_the_s3_port_of_its_own_region(three_regions):

@@ -154,7 +154,7 @@ def test_a_planned_switch_fails_no_request_of_an_sdk_over_tls(tmp_path):
 def test_the_haproxy_of_the_manual_returns_to_a_region_that_has_caught_up(regions, tmp_path):
     (port,), (eu, us) = free_ports(1), regions.servers.values()
     page = (REPOSITORY / "docs/guides/proxies.md").read_text()
-    text = re.search(r"```haproxy\n(listen regions.*?)```", page, re.DOTALL)[1]
+    text = re.search(r"```haproxy\n(global.*?)```", page, re.DOTALL)[1]
     for old, new in {
         ":443": f"{LOOPBACK}:{port}",
         "10.0.0.11:9000": f"{LOOPBACK}:{eu.address[1]}",

@@ -92,7 +92,8 @@ class DeviceAdministration(Devices):
             rows = snapshot.scan(tables[0], position, None, self._rows_per_scan)
             buckets = (BUCKET.decode(value) for _, value in all_rows(snapshot, Table.BUCKETS))
             names = {bucket.bucket_id: bucket.name for bucket in buckets}
-            objects = []
+            objects: list[LostObject] = []
+            versions: dict[int, ObjectMetadata] = {}
             for key, value in rows:
                 row = read_full_row(snapshot, tables[0], key, value)
                 if isinstance(row.value, int):
@@ -100,6 +101,10 @@ class DeviceAdministration(Devices):
                 elif count := sum(is_lost(BlobId(each.blob_id)) for each in extents_of(row)):
                     balance += count
                     if tables[0] is not Table.LEFTOVERS:
+                        record = row.value
+                        version = record.metadata if isinstance(record, Conflict) else record
+                        if isinstance(version, ObjectMetadata):
+                            versions[len(objects)] = version
                         objects.append(_lost_object(row, names))
         next_marker = ""
         if len(rows) == self._rows_per_scan:
@@ -108,7 +113,7 @@ class DeviceAdministration(Devices):
             next_marker = f"{_TABLES.index(tables[1])}:/{balance}"
         elif balance < 0:
             objects.append(LostObject(UNIDENTIFIED.bucket, UNIDENTIFIED.key))
-        return LostObjectPage(tuple(objects), next_marker)
+        return LostObjectPage(tuple(objects), next_marker, versions)
 
     @override
     def replace(self, number: int) -> None:

@@ -5,11 +5,13 @@ All methods block. A call that accesses a device blocks until the device respond
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+
+    from rucket.model.records import ObjectMetadata
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +50,8 @@ class LostObject:
     Attributes:
         version_id: the client-visible version ID. Empty in an unversioned bucket.
         upload_id: the upload that a part belongs to. If set, `key` and `version_id` are empty.
+        supplier: another region from which the data can be fetched again, if one is known.
+        unchecked_regions: the regions that may have the data, but could not be queried.
     """
 
     bucket: str = ""
@@ -55,6 +59,8 @@ class LostObject:
     version_id: str = ""
     upload_id: str = ""
     part_number: int = 0
+    supplier: str = ""
+    unchecked_regions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +69,12 @@ class LostObjectPage:
 
     Attributes:
         next: the cursor for the next page. Empty on the last page.
+        versions: the metadata of each object that is a version, by its position in `objects`.
     """
 
     objects: tuple[LostObject, ...]
     next: str = ""
+    versions: Mapping[int, ObjectMetadata] = field(default_factory=dict)
 
 
 class Devices(Protocol):

@@ -106,6 +106,16 @@ def test_the_server_accepts_the_settings(values, render, tmp_path) -> None:
 
 
 @pytest.mark.parametrize("values", [SINGLE, CLUSTER, ALL])
+def test_no_probe_takes_away_the_pods_of_a_region_that_needs_a_repair(values, render) -> None:
+    """Deletions and `rucket admin device replace` reach the pods through their Service."""
+    (container,) = _pod(render(values)["StatefulSet", "store-rucket"])["containers"]
+
+    paths = {one["httpGet"]["path"] for name, one in container.items() if name.endswith("Probe")}
+
+    assert paths == {"/minio/health/live", "/minio/health/ready?scope=node"}
+
+
+@pytest.mark.parametrize("values", [SINGLE, CLUSTER, ALL])
 def test_pods_obey_the_restricted_security_standard(values, render) -> None:
     """All of them, tests included: a namespace that enforces it takes the chart as it is."""
     pods = [_pod(each) for each in render(values).values() if _pod(each)]

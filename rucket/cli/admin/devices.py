@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -27,9 +28,10 @@ _GIB: Final = 1 << 30
 
 _FORGET_HELP: Final = """Declare a device permanently lost.
 
-The command lists the objects that were lost with the device. It changes nothing unless you pass
---yes. Metrics, `rucket verify` and `rucket backup` ignore a forgotten device. Lost objects stay in
-their buckets and return 503 until you upload them again or delete them.
+The command lists the device's objects in the same way as `rucket admin device replace`. It changes
+nothing unless you pass --yes. Metrics, `rucket verify` and `rucket backup` ignore a forgotten
+device. Lost objects stay in their buckets and return 503 until you upload them again or delete
+them.
 
 In a cluster, nothing is lost because other nodes have replicas. This node fetches them after its
 next start.
@@ -49,8 +51,9 @@ _REPLACE_HELP: Final = """Use the empty disk that is mounted at the path of a lo
 No restart is needed. A cluster node refills the disk from the other nodes. It usually finds the
 disk by itself within seconds, and this command then has nothing to do.
 
-A single server has no other copy of the lost disk's objects. The command lists those objects, and
-changes nothing unless you pass --yes.
+For a single server, the command lists the lost disk's objects, and changes nothing unless you pass
+--yes. FETCH marks an object that another region will supply. UNKNOWN marks an object that only an
+unreachable region may have. LOST marks an object that has no other replica.
 """
 
 _REPLACE_EPILOG: Final = """Examples:
@@ -63,6 +66,32 @@ Exit codes: 0 on success, 1 if nothing was changed because --yes is missing or t
 """
 
 app = command_group("device", "List, replace or forget the storage devices of a server.")
+
+
+@dataclass(slots=True)
+class _Losses:
+    """The objects of a lost device.
+
+    Attributes:
+        lost: The objects that no region is known to have.
+        supplied: The objects that other regions will supply.
+    """
+
+    lost: list[dict[str, Any]] = field(default_factory=list)
+    supplied: list[dict[str, Any]] = field(default_factory=list)
+    peers_have_replicas: bool = False
+
+    def describe(self) -> str:
+        """Returns what happens to the objects, such as ``2 objects are lost``."""
+        unknown_count = sum(bool(each.get("unchecked_regions")) for each in self.lost)
+        clauses = []
+        if self.supplied:
+            clauses.append(f"other regions will supply {len(self.supplied)} objects")
+        if unknown_count:
+            clauses.append(f"{unknown_count} objects return only if an unreachable region has them")
+        if len(self.lost) > unknown_count or not clauses:
+            clauses.append(f"{len(self.lost) - unknown_count} objects are lost")
+        return ", and ".join(clauses)
 
 
 @app.command("list")
@@ -101,15 +130,17 @@ def forget(
     """Declare a device permanently lost."""
     client = common.connect()
     number = int(_find(client, name)["number"])
-    lost, peers_have_replicas = _list_losses(client, number, common.output)
+    losses = _list_losses(client, number, common.output)
     if yes:
         client.request("DELETE", "devices", str(number))
     if common.output is Format.JSON:
-        print_json({"device": number, "is_forgotten": yes, "lost": lost})
+        objects = {"lost": losses.lost, "supplied": losses.supplied}
+        print_json({"device": number, "is_forgotten": yes, **objects})
     else:
-        losses = f"{len(lost)} objects are lost" if not peers_have_replicas else "nothing is lost"
-        reason = "; other nodes have replicas of the device's data" if peers_have_replicas else ""
-        typer.echo(f"without device {number}, {losses}{reason}")
+        outcome = losses.describe()
+        if losses.peers_have_replicas:
+            outcome = "nothing is lost; other nodes have replicas of the device's data"
+        typer.echo(f"without device {number}, {outcome}")
         typer.echo(
             "the device has been marked as permanently lost: remove it from "
             "storage.devices, or mount another disk in its place"
@@ -133,39 +164,46 @@ def replace(
     client = common.connect()
     device = _find(client, name)
     number, is_in_use = int(device["number"]), device["state"] == "ok"
-    lost: list[dict[str, Any]] = []
+    losses = _Losses()
     message = f"device {number} is already in use, so there is nothing to replace"
     if not is_in_use:
-        lost, peers_have_replicas = _list_losses(client, number, common.output)
-        message = f"nothing was changed: pass --yes to give up {len(lost)} objects"
-        if yes or not lost:
+        losses = _list_losses(client, number, common.output)
+        message = (
+            f"without the old disk, {losses.describe()}\n"
+            "nothing was changed: pass --yes to give up the old disk"
+        )
+        if yes or not (losses.lost or losses.supplied):
             client.request("POST", "devices", str(number), "replace")
             is_in_use = True
-            outcome = (
-                "repair is refilling it" if peers_have_replicas else f"{len(lost)} objects are lost"
-            )
+            outcome = "repair is refilling it" if losses.peers_have_replicas else losses.describe()
             message = f"device {number} is in use on its new disk, and {outcome}"
     if common.output is Format.JSON:
-        print_json({"device": number, "is_in_use": is_in_use, "lost": lost})
+        objects = {"lost": losses.lost, "supplied": losses.supplied}
+        print_json({"device": number, "is_in_use": is_in_use, **objects})
     else:
         typer.echo(message)
     if not is_in_use:
         raise typer.Exit(_EXIT_NOT_CONFIRMED)
 
 
-def _list_losses(
-    client: AdminClient, number: int, output: Format
-) -> tuple[list[dict[str, Any]], bool]:
-    """Prints and returns the objects of a lost device, and whether other nodes have replicas."""
-    lost: list[dict[str, Any]] = []
-    peers_have_replicas = False
+def _list_losses(client: AdminClient, number: int, output: Format) -> _Losses:
+    """Prints and returns the objects of a lost device."""
+    losses = _Losses()
     for response in pages(client, "devices", str(number), "losses"):
-        peers_have_replicas = response["others_have_copies"]
-        lost += response["objects"]
-        if output is Format.TEXT:
-            for each in response["objects"]:
-                typer.echo(f"LOST  {one_line(_describe(each))}")
-    return lost, peers_have_replicas
+        losses.peers_have_replicas = response["others_have_copies"]
+        for each in response["objects"]:
+            (losses.supplied if each.get("supplier") else losses.lost).append(each)
+            if output is Format.TEXT:
+                typer.echo(one_line(_line_of(each)))
+    return losses
+
+
+def _line_of(lost: dict[str, Any]) -> str:
+    if supplier := lost.get("supplier"):
+        return f"FETCH  {_describe(lost)} (from region {supplier})"
+    if regions := lost.get("unchecked_regions"):
+        return f"UNKNOWN  {_describe(lost)} (no response from region {', '.join(regions)})"
+    return f"LOST  {_describe(lost)}"
 
 
 def _find(client: AdminClient, name: str) -> dict[str, Any]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceUnavailableError, InvalidArgument, InvalidRequest
 from rucket.ports.devices import DeviceView
+from rucket.service.admin.device_suppliers import find_suppliers
 
 if TYPE_CHECKING:
     from rucket.ports.devices import Devices, LostObjectPage
@@ -36,7 +38,7 @@ async def list_devices(context: ServiceContext) -> list[DeviceView]:
 
 
 async def find_losses(context: ServiceContext, number: int, after: str) -> LostObjectPage | None:
-    """Returns the objects that were lost with a device.
+    """Returns the objects that were on a lost device, and the regions that can supply them.
 
     In a cluster, the result is None, because other nodes have replicas.
 
@@ -51,9 +53,12 @@ async def find_losses(context: ServiceContext, number: int, after: str) -> LostO
     if context.cluster is not None:
         return None
     try:
-        return await context.tasks.run_blocking(_devices(context).lost_objects, number, after)
+        page = await context.tasks.run_blocking(_devices(context).lost_objects, number, after)
     except ValueError as error:
         raise InvalidArgument("The continuation marker is not valid.") from error
+    if not context.settings.other_regions:
+        return page
+    return replace(page, objects=tuple(await find_suppliers(context, page)))
 
 
 async def forget_device(context: ServiceContext, number: int) -> None:

@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.clients.front_control import read_routing
 from rucket_platform.clients.health import Health, probe, probe_region
+from rucket_platform.faults.loop_disks import can_use_loop_disk, loop_disk
 from tests.contract.modes import (
     BUCKET,
     FAILURES,
@@ -19,10 +20,12 @@ from tests.contract.modes import (
     WAIT_S,
     Deployment,
     Machine,
+    Replicas,
     body_of,
 )
 from tests.support.clients import SINGLE_ATTEMPT, boto_client
 from tests.support.polling import wait_until
+from tests.support.postgres import DatabaseCluster, Postgres
 from tests.support.regions import SECRET, rucket_output
 from tests.support.removable_disks import Disk, can_mount
 from tests.support.server import LOOPBACK, RucketProcess, free_ports, start_together
@@ -101,6 +104,33 @@ class _Pair:
 def stack():
     with ExitStack() as stack:
         yield stack
+
+
+def test_a_replacement_calls_only_the_objects_lost_that_no_region_has(tmp_path, stack):
+    near = _OneDisk(tmp_path, stack)
+    # Even a successful sample must not vouch for the object that was never sent.
+    near.entry.timers["rucket.service.admin.device_suppliers.SPOT_CHECKS_PER_PAGE"] = 1
+    pair = _Pair(near, stack)
+    near.require("admin", "job", "pause", "region-replication")
+    wait_until(lambda: 'paused{job="region-replication"} 1.0' in near.entry.metrics())
+    near.put(near.client(), "unsent", LARGE)
+    near.disks[0].replaced()
+
+    def marks():
+        lines = near.run("admin", "device", "replace", near.disks[0].path).stdout.splitlines()
+        return {line.split()[1]: line.split()[0] for line in lines[:-2]}, lines[-2:-1]
+
+    replicated = [f"{BUCKET}/key-{number}" for number in (1, 2, 4, 5)]  # The others are inline.
+    assert wait_until(lambda: (found := marks())[0] and found) == (
+        {f"{BUCKET}/unsent": "LOST", **dict.fromkeys(replicated, "FETCH")},
+        ["without the old disk, other regions will supply 4 objects, and 1 objects are lost"],
+    )
+    result = near.query("admin", "device", "forget", near.disks[0].path)
+    assert [each["key"] for each in result["lost"]] == ["unsent"]
+    assert [each["supplier"] for each in result["supplied"]] == ["far"] * 4
+
+    pair.far.kill()
+    assert set(marks()[0].values()) == {"UNKNOWN"}
 
 
 def test_a_lone_server_is_not_ready_while_its_only_disk_is_unmounted(tmp_path, stack):
@@ -192,6 +222,52 @@ def test_clients_leave_a_machine_that_has_lost_too_many_disks_but_has_a_quorum(t
 
     pair.await_region("far")
     pair.assert_only_administrable()
+
+
+@pytest.mark.slow
+def test_a_region_with_a_read_only_database_stays_ready_and_its_clients_move(tmp_path, stack):
+    postgres = stack.enter_context(Postgres())
+    user = postgres.new_user()
+
+    class Database(Replicas):
+        def _create_cluster(self):
+            return DatabaseCluster(self.directory, postgres.settings(user))
+
+    pair = _Pair(Database(tmp_path, stack), stack)
+
+    postgres.execute(f"ALTER USER {user} SET default_transaction_read_only = on")
+    postgres.execute(
+        f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{user}'"
+    )
+
+    _assert_left_while_read_only(pair)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not can_use_loop_disk(), reason="mounting a disk in a file takes root and ext4")
+def test_a_server_on_a_read_only_disk_stays_ready_and_its_clients_move(tmp_path, stack):
+    disk = stack.enter_context(loop_disk(256 * 1024 * 1024))
+
+    class Server(Deployment):
+        def _create_servers(self):
+            storage = {"data_dir": str(disk.directory / "data")}
+            return [RucketProcess(self.directory, {"storage": storage})]
+
+    pair = _Pair(Server(tmp_path, stack), stack)
+
+    disk.fail()
+    with pytest.raises(ClientError, match="ServiceUnavailable"):
+        pair.client.put_object(Bucket=BUCKET, Key="new", Body=b"new")
+
+    _assert_left_while_read_only(pair)
+
+
+def _assert_left_while_read_only(pair):
+    pair.await_region("far")
+    pair.client.put_object(Bucket=BUCKET, Key="new", Body=b"new")
+    expected = Health.READY, {"writes", "commits"}
+    wait_until(lambda: probe_region(pair.near.entry.endpoint, timeout_s=30)[::2] == expected)
+    pair.near.verify()
 
 
 @pytest.mark.slow

@@ -333,7 +333,8 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "GET /_admin/v1/devices/{number}/losses",
             (
                 "Returns a page of the `objects` that were on a lost device. Use the query "
-                "parameter `after` to continue."
+                "parameter `after` to continue. An object's `supplier` is a region that has its "
+                "data, and its `unchecked_regions` could not be queried."
             ),
             None,
         ),

@@ -65,6 +65,7 @@ nav:
           - guides/layouts.md
           - guides/deploy.md
           - guides/production.md
+          - guides/application-keys.md
           - guides/deploy-hosts.md
           - guides/deploy-kubernetes.md
           - guides/deploy-aws.md

@@ -6,7 +6,7 @@ outputs: .venv/installed ## Print endpoints and credentials as one JSON object (
 
 .PHONY: credentials
 credentials: .venv/installed ## Print a region's AWS_… variables, for eval "$(make -s credentials REGION=eu)"
-	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
+	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER)) $(ARGS)
 
 .PHONY: secrets
 secrets: .venv/installed ## Save the master keys and all other secrets that a restore needs: make secrets OUTPUT=FILE

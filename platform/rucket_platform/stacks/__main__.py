@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from rucket_platform.clients.front_control import PinRequest
-from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.clients.s3 import s3_client
 from rucket_platform.command_line import positive_int
 from rucket_platform.errors import PlatformError, StackError
@@ -38,12 +37,13 @@ from rucket_platform.stacks.automation import Engine, PausedForRestore
 from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.confirmation import confirm
 from rucket_platform.stacks.copy_comparison import copied_pairs, differences
-from rucket_platform.stacks.example_commands import (
-    deployment_lines,
-    example_lines,
-    exports_for,
-    region_lines,
+from rucket_platform.stacks.credentials import (
+    FORMATS,
+    format_credentials,
+    rotation_note,
+    select_credentials,
 )
+from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
 from rucket_platform.stacks.health.summary import findings_table, measure_stack
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
@@ -397,21 +397,16 @@ class Commands:
             _print(f"export {name}={shlex.quote(value)}")
         return 0
 
-    def credentials(self, region_name: str | None, user_name: str | None) -> int:
-        """Print shell commands that configure S3 clients for a region or the load balancer."""
+    def credentials(
+        self, region: str | None, user: str | None, format_name: str, secret_name: str | None
+    ) -> int:
+        """Print the settings of an S3 client for a region or the load balancer."""
         deployment = read_outputs(self._engine.outputs())
         ca_file = write_ca_file(deployment, self._workspace.ca_file)
-        if region_name is None and deployment.endpoint is not None:
-            region = find_region(deployment.regions, deployment.preferred_region)
-            endpoint = deployment.endpoint
-            if deployment.endpoint_has_public_certificate:
-                ca_file = None
-        else:
-            region = find_region(deployment.regions, region_name)
-            endpoint = first_ready_endpoint(region.endpoints)
-        user = deployment.find_user(region, user_name) if user_name else None
-        for line in exports_for(region, user, endpoint, ca_file):
-            _print(line)
+        credentials = select_credentials(deployment, region, user, ca_file)
+        _print(format_credentials(credentials, format_name, secret_name))
+        if note := rotation_note(credentials):
+            print(note, file=sys.stderr)  # noqa: T201 -- a command's output
         return 0
 
 
@@ -440,7 +435,7 @@ def _run(commands: Commands, options: argparse.Namespace) -> int:
     if options.command == "outputs":
         return commands.outputs(show_secrets=options.show_secrets)
     if options.command == "credentials":
-        return commands.credentials(options.region, options.user)
+        return commands.credentials(options.region, options.user, options.format, options.name)
     if options.command == "secrets":
         return commands.secrets(options.output.expanduser())
     if options.command == "backup":
@@ -520,14 +515,24 @@ def _parser() -> argparse.ArgumentParser:
         if name in ("pin", "away"):
             (_add_pin_arguments if name == "pin" else _add_away_arguments)(subparser)
         if name == "credentials":
-            subparser.add_argument(
-                "--region",
-                default=None,
-                help="name of the region. You can omit it if the stack has a single region or a "
-                "shared endpoint",
-            )
-            subparser.add_argument("--user", default=None, help="a declared user (default: root)")
+            _add_credentials_arguments(subparser)
     return parser
+
+
+def _add_credentials_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--region",
+        help="name of the region. You can omit it if the stack has a single region or a shared "
+        "endpoint",
+    )
+    parser.add_argument("--user", help="print the newest key of this declared user (default: root)")
+    parser.add_argument(
+        "--format",
+        choices=FORMATS,
+        default=FORMATS[0],
+        help="shell commands (the default), an env file, a JSON object or a Kubernetes Secret",
+    )
+    parser.add_argument("--name", help="name of the Kubernetes Secret (default: rucket-USER)")
 
 
 def _add_pin_arguments(parser: argparse.ArgumentParser) -> None:

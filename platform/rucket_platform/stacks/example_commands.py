@@ -6,7 +6,6 @@ the remaining commands find them.
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from rucket_platform.invocation import command, program, uses_make
@@ -14,9 +13,8 @@ from rucket_platform.topology.backups import backup_name
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
-    from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs, UserOutputs
+    from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
 
 
 def deployment_lines(deployment: DeploymentOutputs, problems: Sequence[str] = ()) -> list[str]:
@@ -80,37 +78,4 @@ def example_lines(deployment: DeploymentOutputs, stack: str) -> list[str]:
         f"  aws --endpoint-url {endpoint} s3 cp {sample} s3://{bucket}/",
         f'  rclone {ca_option}lsl "{remote}"',
         f'  {python} -c "{script}"',
-    ]
-
-
-def exports_for(
-    region: RegionOutputs,
-    user: UserOutputs | None,
-    endpoint: str,
-    ca_file: Path | None = None,
-) -> list[str]:
-    """Return shell commands that configure S3 clients for a region.
-
-    Args:
-        region: The region whose credentials are exported.
-        user: A declared user, or None for root.
-        endpoint: The URL of a node or of the load balancer.
-        ca_file: The path of the CA certificate, if clients need it.
-    """
-    access_key_id, secret = (region.access_key_id, region.secret_access_key)
-    if user is not None:
-        access_key_id, secret = user.access_keys[0]
-    variables = {
-        "AWS_ACCESS_KEY_ID": access_key_id,
-        "AWS_SECRET_ACCESS_KEY": secret,
-        "AWS_REGION": region.s3_region,
-        "AWS_DEFAULT_REGION": region.s3_region,
-        "AWS_ENDPOINT_URL_S3": endpoint,
-        **({} if ca_file is None else {"AWS_CA_BUNDLE": str(ca_file)}),
-    }
-    # Stale values of these variables would override the exported credentials.
-    cleared = "unset AWS_SESSION_TOKEN AWS_PROFILE"
-    return [
-        cleared,
-        *(f"export {name}={shlex.quote(value)}" for name, value in variables.items()),
     ]

@@ -18,7 +18,7 @@ MASK = "********"
 
 @dataclass(frozen=True, slots=True)
 class UserOutputs:
-    """A declared user and its access keys, as (ID, secret) pairs."""
+    """A declared user and its access keys, as (ID, secret) pairs from oldest to newest."""
 
     name: str
     access_keys: tuple[tuple[str, str], ...] = field(repr=False)
@@ -77,9 +77,9 @@ class DeploymentOutputs:
         users = region.users
         if self.replicates:
             users += tuple(user for other in self.regions for user in other.users)
-        for user in users:
-            if user.name == name and user.access_keys:
-                return user
+        # If several regions declare the user, the highest number of keys applies.
+        if found := [user for user in users if user.name == name and user.access_keys]:
+            return max(found, key=lambda user: len(user.access_keys))
         known = ", ".join(dict.fromkeys(user.name for user in users)) or "(none)"
         raise StackError(
             f"region {region.name} has no declared user {name} with an access key. "

@@ -3,12 +3,7 @@
 import pytest
 
 from rucket_platform.errors import StackError
-from rucket_platform.stacks.example_commands import (
-    deployment_lines,
-    example_lines,
-    exports_for,
-    region_lines,
-)
+from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
 from rucket_platform.stacks.outputs import as_json, read_outputs
 from rucket_platform.targets.stack import target_of
 from tests.unit.platform.stacks.sample_outputs import ENDPOINTS, OUTPUTS
@@ -76,11 +71,6 @@ def test_up_does_not_claim_that_regions_with_a_broken_link_replicate():
     lines = deployment_lines(deployment, ["region us does not respond"])
 
     assert lines == ["warning: region us does not respond"]
-
-
-def test_a_shell_may_use_any_node() -> None:
-    """Credentials are the same at all of them."""
-    assert f"export AWS_ENDPOINT_URL_S3={ENDPOINTS[2]}" in exports_for(HOME, None, ENDPOINTS[2])
 
 
 def test_kits_are_offered_all_nodes() -> None:

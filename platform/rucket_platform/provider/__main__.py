@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import gc
+import signal
 import sys
+from contextlib import suppress
 from typing import Any
+
+from rucket_platform.errors import ToolError
+from rucket_platform.provider.engine.sdk_check import importing_sdk
 
 _USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
 
@@ -13,13 +18,23 @@ def main() -> None:
     """Serve the provider until the engine stops it."""
     if not sys.argv[1:] or sys.argv[1] in {"-h", "--help"}:
         sys.exit(_USAGE)
+    # SIGINT is the engine's normal way to stop a plugin, so it must not print a traceback.
+    with suppress(KeyboardInterrupt):
+        _serve()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+
+
+def _serve() -> None:
     # The engine starts the provider twice for each region. The cyclic garbage collector would
     # take a fifth of the import time and find nothing.
     gc.disable()
-    from rucket_platform.provider.plugin import serve  # noqa: PLC0415
-    from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
-    from rucket_platform.substrates.local_substrate import LocalSubstrate  # noqa: PLC0415
-
+    try:
+        with importing_sdk():
+            from rucket_platform.provider.plugin import serve  # noqa: PLC0415
+            from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
+            from rucket_platform.substrates.local_substrate import LocalSubstrate  # noqa: PLC0415
+    except ToolError as error:
+        sys.exit(f"error: {error}")
     gc.freeze()
     gc.enable()
     serve(RucketProvider(LocalSubstrate()), sys.argv[1:], _construct)

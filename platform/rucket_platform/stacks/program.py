@@ -16,6 +16,7 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import RELEASE, release_name
 from rucket_platform.installation import server_command, state_directory
 from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.tools.dynamic_resources import patch_dill
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
     from rucket_platform.components.host_address import HostAddress
     from rucket_platform.settings_file.stack_models import Stack
     from rucket_platform.topology import Topology
+
+# A program may also declare dynamic resources, and run with a Pulumi that Rucket did not install.
+patch_dill()
 
 
 def stack_topology() -> Topology:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ToolError
+from rucket_platform.tools.dynamic_resources import support_dynamic_resources
 from rucket_platform.tools.go_build import YAML_HOST, build_from_modules, ensure_module
 from rucket_platform.tools.pinned import (
     OLDEST_PULUMI,
@@ -52,8 +53,8 @@ def ensure_pinned_tools(progress: Progress, *, releases_url: str = RELEASES_URL)
     cache.mkdir(parents=True, exist_ok=True)
     with _exclusive(cache / "install.lock", progress):
         if is_complete(cached):
-            return ToolSet(cached, "already installed by another process")
-        return ToolSet(cached, _install(cached.parent, progress, releases_url))
+            return _cached_tools("already installed by another process")
+        return _cached_tools(_install(cached.parent, progress, releases_url))
 
 
 def installed_tools(progress: Progress) -> ToolSet | None:
@@ -66,7 +67,7 @@ def installed_tools(progress: Progress) -> ToolSet | None:
             return ToolSet(Path(pulumi).absolute().parent, "on PATH")
         progress.log(f"cannot use {pulumi}: {problem}. Falling back to Pulumi {PULUMI_VERSION}.")
     if is_complete(cached):
-        return ToolSet(cached, "already installed")
+        return _cached_tools("already installed")
     return None
 
 
@@ -85,6 +86,12 @@ def ensure_yaml_host(tools: ToolSet, progress: Progress) -> Path:
     with suppress(FileExistsError):
         host.hardlink_to(built)
     return host
+
+
+def _cached_tools(source: str) -> ToolSet:
+    # Doing this here also completes an existing cache, which takes minutes to rebuild.
+    support_dynamic_resources(_cached_directory())
+    return ToolSet(_cached_directory(), source)
 
 
 def _cached_directory() -> Path:

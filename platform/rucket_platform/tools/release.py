@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import httpx
 
 from rucket_platform.errors import ToolError
+from rucket_platform.tools.dynamic_resources import DYNAMIC_PLUGIN
 from rucket_platform.tools.pinned import (
     EXECUTABLES,
     PULUMI_VERSION,
@@ -85,6 +86,9 @@ def _unpack(archive: Path, destination: Path) -> None:
         with tarfile.open(archive) as tar:
             for name in EXECUTABLES:
                 _extract(tar, f"pulumi/{name}", destination / name)
+            # The official plugin matches the official language host, which has more toolchains.
+            if f"pulumi/{DYNAMIC_PLUGIN}" in tar.getnames():
+                _extract(tar, f"pulumi/{DYNAMIC_PLUGIN}", destination / DYNAMIC_PLUGIN)
     except (KeyError, tarfile.TarError, OSError) as error:
         raise ToolError(f"cannot extract Pulumi from {archive.name}: {error}") from error
     archive.unlink()

@@ -17,6 +17,7 @@ from rich.console import Console
 
 from rucket_platform.errors import ToolError
 from rucket_platform.tools.build_process import build_process
+from rucket_platform.tools.dynamic_resources import DYNAMIC_PLUGIN
 from rucket_platform.tools.go_build import MODULES_DIRECTORY, build_from_modules
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.language_host import wrap_language_host
@@ -60,7 +61,7 @@ def publish(directory: Path, *, announced: str | None = None) -> None:
     """Publish a release whose executables are empty files."""
     path = directory / ARCHIVE
     with tarfile.open(path, "w:gz") as tar:
-        for name in EXECUTABLES:
+        for name in (*EXECUTABLES, DYNAMIC_PLUGIN):
             member = tarfile.TarInfo(f"pulumi/{name}")
             member.mode = 0o755
             tar.addfile(member, io.BytesIO())
@@ -86,7 +87,34 @@ def test_an_official_release_is_installed_once(releases: tuple[Path, str]) -> No
     assert first.source == "official release"
     assert second.source == "already installed"
     assert first.directory == second.directory
-    assert sorted(path.name for path in first.directory.iterdir()) == sorted(EXECUTABLES)
+    installed = {path.name: path.read_bytes() for path in first.directory.iterdir()}
+    assert installed == dict.fromkeys((*EXECUTABLES, DYNAMIC_PLUGIN), b"")
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        ({}, "bin/python3"),
+        ({"PULUMI_RUNTIME_VIRTUALENV": "my env"}, "my env/bin/python"),
+        ({"PULUMI_RUNTIME_VIRTUALENV": "my env", "RUCKET_PYTHON": "any"}, "bin/python3"),
+    ],
+)
+def test_an_existing_cache_gets_the_plugin_for_dynamic_resources(tmp_path, variables, expected):
+    cached = cache_directory() / toolset_name() / "bin"
+    pythons = [tmp_path / "bin/python3", tmp_path / "my env/bin/python"]
+    for program in [*pythons, *(cached / name for name in EXECUTABLES)]:
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.write_text('#!/bin/sh\necho "$0 $*"\n')
+        program.chmod(0o755)
+    (tmp_path / "Pulumi.yaml").touch()
+
+    tools = ensure_tools(progress()[0], releases_url="http://127.0.0.1:1")
+
+    environment = {"PATH": f"{tmp_path / 'bin'}:/usr/bin:/bin", **variables}
+    command = [tools.directory / DYNAMIC_PLUGIN, "engine"]
+    printed = subprocess.check_output(command, cwd=tmp_path / "bin", env=environment, text=True)
+    assert tools.source == "already installed"
+    assert printed == f"{tmp_path / expected} -u -m pulumi.dynamic engine\n"
 
 
 def test_a_release_with_another_digest_is_refused(

@@ -608,8 +608,7 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "PUT /_geo/buckets/{name}",
             (
                 "Updates the bucket's multi-region settings. The body has four optional string "
-                "fields: `home_region`, `consistency`, `reads` and `conditional_writes`. The "
-                "response lists the `unaware_regions` if some have not confirmed the change."
+                "fields: `home_region`, `consistency`, `reads` and `conditional_writes`."
             ),
             None,
         ),

@@ -325,13 +325,3 @@ def bucket(
     else:
         names = ("bucket", "home region", "consistency", "reads", "conditional writes")
         print_fields({name: response.get(name.replace(" ", "_"), "-") for name in names})
-    if unaware := response.get("unaware_regions"):
-        typer.echo(
-            f"the change is stored, but these regions may still follow the old settings: "
-            f"{', '.join(unaware)}. They receive the change when they are reachable again. Repeat "
-            "this command to check",
-            err=True,
-        )
-        # An unaware region lets a second conditional write succeed. A new home region is safe.
-        if consistency == "Global":
-            raise typer.Exit(1)

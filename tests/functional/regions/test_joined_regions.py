@@ -278,9 +278,7 @@ def test_a_bucket_says_who_answers_for_it_and_when_a_write_is_done(tmp_path: Pat
             with pytest.raises(ClientError) as unreachable:
                 attempt(**key, VersionId=held)
             assert unreachable.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
-        pair.geo_command(
-            NAMES[1], "bucket", "near", "--home", NAMES[1], "--consistency", "Regional"
-        )
+        pair.geo_command(NAMES[1], "away", NAMES[0], "--yes")
         assert us.get_object(**key)["Body"].read() == b"held"
 
 

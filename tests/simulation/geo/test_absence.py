@@ -13,6 +13,7 @@ from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED
 from rucket.service.geo.recovery.old_state import IncompleteStateError
 from rucket.state.regions.serving import CLOSURE, Reason
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
+from tests.simulation.geo.divergence import stop_waiting
 from tests.simulation.geo.ways import TasksWithWays, Way
 from tests.simulator.process import Process
 
@@ -196,6 +197,7 @@ async def remove_rule_without_eu(regions):
     await regions.do("eu", "PUT /logs/key", "data")
     await set_rule(regions, EXPIRY)
     await cut_off(regions, "us")
+    await stop_waiting(regions, "us", "eu", "ap")
     await regions.do("us", "DELETE /logs?lifecycle=")
     await regions.tasks.sleep(2)
 

@@ -152,23 +152,6 @@ def test_hidden_conflicts_are_erased_in_the_regions_that_respond(
     run_coordinated(story)
 
 
-def test_making_a_bucket_global_names_the_unaware_regions() -> None:
-    """A majority is enough to store the change."""
-
-    async def story(regions: CoordinatedRegions) -> None:
-        async def unaware() -> Any:
-            response = await regions.do("eu", "PUT /_geo/buckets/data", '{"consistency": "Global"}')
-            return json.loads(response.body).get("unaware_regions", [])
-
-        await prepare(regions)
-        regions.isolate("ap")
-        assert await unaware() == ["ap"]
-        await regions.converge()
-        assert await unaware() == []
-
-    run_coordinated(story)
-
-
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_a_delayed_write_of_the_old_home_cannot_replace_the_winner(
     monkeypatch: pytest.MonkeyPatch, *, is_cut_off: bool

@@ -1,9 +1,10 @@
-"""A bucket is deleted only if it is empty in all reachable regions, and is then gone in all."""
+"""A bucket is deleted only if it is empty in all regions, and is then gone in all."""
 
 import pytest
 
 from rucket.model.messages.region_messages import Batch, SentVersion, decode_message
 from rucket.model.records import NULL_VERSION
+from rucket.state.rows import find_bucket
 from rucket.state.versions.tombstones import find_tombstone
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 
@@ -126,15 +127,47 @@ def test_a_concurrent_write_is_never_lost(seed):
     run_coordinated(story, seed)
 
 
-def test_a_region_that_is_cut_off_still_deletes_a_bucket():
+def test_a_region_that_is_cut_off_deletes_only_a_bucket_that_no_other_region_can_have():
     async def story(regions):
         await fill(regions, 0)
         regions.isolate("eu")
+        await regions.do("eu", "PUT /brief")
 
-        await regions.do("eu", "DELETE /bucket")
+        assert (await regions.send("eu", "DELETE /bucket")).status == 503
+        await regions.do("eu", "DELETE /brief")
 
         await regions.converge()
+        assert await statuses(regions, "HEAD /bucket") == [200] * 3
+        assert await statuses(regions, "HEAD /brief") == [404] * 3
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("is_stream_first", [False, True])
+def test_the_retry_of_an_unconfirmed_deletion_never_reports_a_missing_bucket(is_stream_first):
+    async def story(regions):
+        await fill(regions, 0)
+        deliver, eu = regions.links.request, regions.regions["eu"].gateway_of_clients()
+
+        async def cut_after_the_commit(source, target, request):
+            if eu.index.read(lambda snapshot: find_bucket(snapshot, "bucket")) is None:
+                regions.isolate("ap")
+            return await deliver(source, target, request)
+
+        regions.stall_replication()
+        regions.links.request = cut_after_the_commit
+        assert [(await regions.send(it, "DELETE /bucket")).status for it in ("eu", "eu", "us")] == [
+            503
+        ] * 3
+        regions.links.request = deliver
+        regions.links.cut.clear()
+        if is_stream_first:
+            await regions.converge()
+            await regions.tasks.sleep(5)
+
+        await regions.do("eu", "DELETE /bucket")
         assert await statuses(regions, "HEAD /bucket") == [404] * 3
+        assert (await regions.send("eu", "DELETE /bucket")).status == 404
 
     run_coordinated(story)
 
@@ -144,7 +177,7 @@ def test_tombstones_from_a_clock_that_is_ahead_arrive_before_the_deletion():
         await fill(regions, 0)
         regions.stall_replication()
         eu = regions.regions["eu"]
-        eu.clock.set_to(eu.client_clock.wall_ms() + 4000)
+        eu.clock.set_to(eu.client_clock.wall_ms() + 2500)
         await regions.do("eu", "PUT /bucket/unsent", "data")
         await regions.do("eu", "DELETE /bucket/unsent")
 

@@ -8,6 +8,7 @@ from rucket.model.errors import OverloadedError
 from rucket.service.geo.permissions import unsent_writes
 from rucket.state.grants.pending_grants import pending_grants
 from tests.simulation.geo.coordinated import NAMES, run_coordinated
+from tests.simulation.geo.divergence import stop_waiting
 from tests.simulation.geo.ways import Ways
 from tests.simulation.http_exchange import HttpRequest, exchange
 from tests.simulation.s3_client import HOST
@@ -106,6 +107,7 @@ def test_a_grant_follows_the_deletions_of_a_region_that_only_a_third_region_reac
         regions.streams.cut = set(regions.links.cut)
         await regions.do("eu", "DELETE /site/secret")
         await regions.tasks.sleep(3)
+        await stop_waiting(regions, "ap", "eu")
         await _publish(regions, "ap")
 
         assert "secret" not in await _read_everywhere(regions, "secret")
@@ -122,6 +124,7 @@ def test_no_grant_waits_for_a_region_that_nobody_reaches(is_silent):
         regions.links.is_silent = regions.streams.is_silent = is_silent
         regions.isolate("eu")
         await regions.do("eu", "DELETE /site/secret")
+        await stop_waiting(regions, "ap", "eu")
         await _publish(regions, "ap")
 
         assert [await _read(regions, name, "open") for name in ("ap", "us")] == ["open"] * 2

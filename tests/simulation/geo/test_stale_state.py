@@ -10,6 +10,7 @@ from rucket.service.s3.buckets import put_configuration
 from rucket.state.rows import find_bucket
 from tests.simulation.geo import scenario
 from tests.simulation.geo.coordinated import run_coordinated
+from tests.simulation.geo.divergence import stop_waiting
 from tests.simulation.geo.region_world import TasksWithWays
 from tests.simulation.geo.ways import Way
 from tests.simulator.process import Process
@@ -66,6 +67,7 @@ def test_after_a_partition_only_the_remaining_rules_are_applied():
         lifecycle = LifecyclePass(context, LifecycleMetrics(), 1, regions=peers, region_tasks=tasks)
 
         regions.isolate("us")
+        await stop_waiting(regions, "us", "eu", "ap")
         await regions.do("us", "DELETE /kept?lifecycle=")
         await regions.tasks.sleep(2)  # The rule is due after 1,000 days of one millisecond.
         with pytest.raises(IncompleteStateError, match="is unavailable"):

@@ -8,6 +8,7 @@ from rucket.model.errors import RegionUnreachableError
 from rucket.ports.index import Table
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from tests.simulation.geo.coordinated import CoordinatedRegions, completion, run_coordinated, texts
+from tests.simulation.geo.divergence import stop_waiting
 from tests.simulation.geo.ways import Way
 from tests.unit.service.encryption.keys import ring
 
@@ -108,6 +109,7 @@ def test_a_former_home_region_deletes_no_version() -> None:
         await regions.converge()
         regions.stall_replication()
         regions.links.cut = {("ap", "us"), ("us", "ap")}
+        await stop_waiting(regions, "ap", "us")
         await regions.do("ap", "PUT /_geo/buckets/locked", '{"home_region": "ap"}')
         await regions.do("ap", "PUT /locked/key?legal-hold=", HOLD)
         deletion = await regions.send("us", f"DELETE /locked/key?versionId={version}")

@@ -10,10 +10,7 @@ from rucket.model.buckets.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
 from rucket.model.feature_versions import HOME_DECISIONS_VERSION
 from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
-from rucket.service.geo.requests.coordination import coordinator_of
-from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.requests.placement import home_of, placement_of
-from rucket.service.geo.sending.peers import Peer, reach_quorum
 from rucket.service.node_versions import require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 
@@ -30,19 +27,13 @@ class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PlacementView(msgspec.Struct, frozen=True):
-    """The multi-region settings of a bucket, as reported by the admin API.
-
-    Attributes:
-        unaware_regions: After a change, the regions that have not confirmed it, and may still
-            follow the old settings.
-    """
+    """The multi-region settings of a bucket, as reported by the admin API."""
 
     bucket: str
     home_region: str
     consistency: str
     reads: str
     conditional_writes: str
-    unaware_regions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 def view_placement(context: ServiceContext, name: str) -> PlacementView:
@@ -62,7 +53,7 @@ def view_placement(context: ServiceContext, name: str) -> PlacementView:
 async def set_bucket_placement(
     context: ServiceContext, name: str, change: PlacementChange
 ) -> PlacementView:
-    """Changes a bucket's multi-region settings, and sends them to all regions that respond.
+    """Changes a bucket's multi-region settings.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
@@ -84,24 +75,4 @@ async def set_bucket_placement(
     }
     changed = msgspec.structs.replace(placement_of(bucket), **updates)
     await put_configuration(context, bucket, PLACEMENT, encode_configuration(changed))
-    unaware = await _announce(context, name) or msgspec.UNSET
-    return msgspec.structs.replace(view_placement(context, name), unaware_regions=unaware)
-
-
-async def _announce(context: ServiceContext, name: str) -> tuple[str, ...]:
-    """Sends a bucket to all peers, and returns those that have not confirmed it.
-
-    A region that still follows the old settings would decide conditional writes by itself.
-    """
-    unaware, coordinator = set(context.settings.other_regions), coordinator_of(context)
-    if coordinator is not None:
-        keys, peers = coordinator.keys, list(coordinator.keys.peers.values())
-
-        async def announce(peer: Peer) -> bool:
-            reply = await keys.pull_if_responsive(peer, name, [])
-            if reply.home_region:
-                unaware.discard(peer.name)
-            return True
-
-        await reach_quorum(context.tasks, peers, len(peers), announce, PULL_TIMEOUT_S)
-    return tuple(sorted(unaware))
+    return view_placement(context, name)

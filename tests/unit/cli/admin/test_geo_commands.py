@@ -44,14 +44,6 @@ def test_an_empty_key_does_not_erase_the_whole_bucket(command_line, server):
     assert (result.exit_code, server.received) == (2, [])
 
 
-@pytest.mark.parametrize(("unaware", "exit_code"), [([], 0), (["us"], 1)])
-def test_a_bucket_is_global_only_once_all_regions_know(command_line, server, unaware, exit_code):
-    server.answer = {"bucket": "a", "home_region": "eu", "consistency": "Global", "reads": "Any"}
-    server.answer["unaware_regions"] = unaware
-    options = "--consistency", "Global", "-e", server.endpoint
-    assert command_line.run("geo", "bucket", "a", *options).exit_code == exit_code
-
-
 @pytest.mark.parametrize(
     ("fields", "text"),
     [

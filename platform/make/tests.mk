@@ -74,6 +74,10 @@ brokers-test: .venv/installed ## Test notifications with a real RabbitMQ and a r
 minio-test: .venv/installed ## Test with the real mc, MinIO, Garage and SeaweedFS (installed with micromamba) and with Debian's Ceph
 	@$(PYTEST) tests/minio -n 2 --dist loadfile --timeout 900
 
+.PHONY: outage-test
+outage-test: .venv/installed ## Take restic, OpenTofu, Delta Lake and Debian's docker-registry through the outage of a region (needs micromamba)
+	@$(PYTEST) tests/clients/outage/two_regions.py
+
 .PHONY: postgres-test
 postgres-test: .venv/installed ## Move a running cluster to the newest PostgreSQL with logical replication (installs it with micromamba)
 	@$(PYTEST) tests/postgres --timeout 900

@@ -28,6 +28,7 @@ PACKAGES: Final = {
     "mc": "minio-client=2025.08.13.08.35.41",
     "minio": "minio-server=2025.01.20.14.49.07",
     "rclone": "rclone=1.73.3",
+    "tofu": "opentofu=1.11.5",
     "weed": "seaweedfs=4.18",
 }
 INSTALL_TIMEOUT_S: Final = 300

@@ -9,9 +9,10 @@ long, any unsent write of the other regions may be such an overwrite.
 from __future__ import annotations
 
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import OperatingError
+from rucket.model.records import StreamPosition
 from rucket.model.setting_requests import UnsentWrite, UnsentWrites
 from rucket.ports.index import read_ahead
 from rucket.service.geo.progress.pending import pending_versions
@@ -42,6 +43,30 @@ _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
 _UNKNOWN: Final = UnsentWrites(is_complete=False)
 
 
+class _Scan(NamedTuple):
+    """The changed versions of the log records after `after` up to `last`, by sequence number."""
+
+    after: int
+    last: StreamPosition
+    versions: tuple[tuple[int, VersionChange], ...] = ()
+
+
+_NO_SCAN: Final = _Scan(0, StreamPosition(0, 0))
+
+
+class _ScanCache:
+    """The last scan of a process. Behind a long transfer, all grants need the same records."""
+
+    def __init__(self, _context: ServiceContext) -> None:
+        self.scan = _NO_SCAN
+
+    def reusable(self, after: int, last: int) -> _Scan:
+        """Returns the last scan if it covers the start of a range, and otherwise an empty scan."""
+        if self.scan.after <= after < self.scan.last.sequence_number <= last:
+            return self.scan
+        return _Scan(after, StreamPosition(after, 0))
+
+
 async def list_unsent_writes(
     context: ServiceContext,
     open_log: Callable[[], LogReader] | None,
@@ -64,13 +89,17 @@ async def list_unsent_writes(
             after = min(after, position.sequence_number)
             changes += [each.change for each in pending]
     if after < last:
-        if open_log is None or last - after > _RECORDS_MAX:
+        cache = context.singleton(_ScanCache)
+        known = cache.reusable(after, last)
+        if open_log is None or last - known.last.sequence_number > _RECORDS_MAX:
             return _UNKNOWN
         try:
-            reading = context.tasks.run_blocking(_logged_versions, open_log, after, last)
-            changes += await context.tasks.within(_READ_S_MAX, reading)
+            reading = context.tasks.run_blocking(_logged_versions, open_log, known, after, last)
+            scan = await context.tasks.within(_READ_S_MAX, reading)
         except OperatingError, TimeoutError:
             return _UNKNOWN
+        cache.scan = scan if len(scan.versions) <= _RECORDS_MAX else _NO_SCAN
+        changes += [change for _, change in scan.versions]
     writes = dict.fromkeys(
         UnsentWrite(each.bucket_name, each.key, each.version)
         for each in changes
@@ -82,17 +111,21 @@ async def list_unsent_writes(
 
 
 def _logged_versions(
-    open_log: Callable[[], LogReader], after: int, last: int
-) -> list[VersionChange]:
-    found: list[VersionChange] = []
+    open_log: Callable[[], LogReader], known: _Scan, after: int, last: int
+) -> _Scan:
+    """Scans the records after `after` up to `last`, but reads only those that `known` lacks."""
+    found, end = [each for each in known.versions if each[0] > after], known.last
     with closing(open_log()) as log:
-        while after < last:
-            entries = log.read(after, last, _READ_SIZE_BYTES_MAX)
+        if end.hlc and log.read(end.sequence_number - 1, end.sequence_number, 1)[0].hlc != end.hlc:
+            found, end = [], StreamPosition(after, 0)  # The log has been replaced by an older one.
+        while end.sequence_number < last:
+            entries = log.read(end.sequence_number, last, _READ_SIZE_BYTES_MAX)
             for entry in entries:
                 changes = changes_of(decode_command(entry.payload), entry.hlc)
-                found += [each for each in changes if isinstance(each, VersionChange)]
-            after = entries[-1].sequence_number
-    return found
+                number = entry.sequence_number
+                found += [(number, each) for each in changes if isinstance(each, VersionChange)]
+            end = StreamPosition(entries[-1].sequence_number, entries[-1].hlc)
+    return _Scan(after, end, tuple(found))
 
 
 def combined(lists: Iterable[UnsentWrites]) -> UnsentWrites:

@@ -37,6 +37,22 @@ async def test_a_grant_does_not_read_the_other_pending_grants(sites, monkeypatch
     assert sum(counts[-10:]) < 1.3 * sum(counts[15:25])
 
 
+async def test_a_grant_does_not_read_the_undelivered_log_records_again(sites, monkeypatch):
+    eu, us = await gateways(sites)
+    for number in range(10):
+        await grant(eu, us, f"user{number}")
+    read, counts = eu.region.read, []
+
+    def count_entries(*arguments):
+        counts.append(len(entries := read(*arguments)))
+        return entries
+
+    monkeypatch.setattr(eu.region, "read", count_entries)
+    await eu.do("PUT /site?policy", public("open"))
+
+    assert 0 < sum(counts) < 20
+
+
 async def test_the_index_is_empty_once_all_grants_are_released(sites):
     eu, us = await gateways(sites)
     key = await grant(eu, us, "ada")

@@ -11,12 +11,9 @@ A further key or a new secret is not a grant. It authenticates a user, whose own
 (`rucket.service.identity.users`).
 
 A grant whose request names its dependencies is pending in every region, including its own, until
-they have arrived (`rucket.state.grants.dependencies`). The grants of earlier releases and of
-declarations have no request. They are released when the region that made them has delivered the
-object changes that preceded them. If no region has announced such a grant, every region must have
-delivered all changes up to its time, and the grant must not be pending in any of them. If an
-awaited region loses changes or is removed, the grant stays pending
-(`rucket.state.grants.lost_grants`).
+they have arrived (`rucket.state.grants.dependencies`). A grant without a request follows the rules
+of `rucket.state.grants.announced_grants`. If an awaited region loses changes or is removed, the
+grant stays pending (`rucket.state.grants.lost_grants`).
 """
 
 from __future__ import annotations
@@ -57,6 +54,7 @@ from rucket.state.commands import (
     RaiseClusterVersion,
     SettingCommand,
 )
+from rucket.state.grants.announced_grants import still_awaited_without_request
 from rucket.state.grants.dependencies import (
     first_key_hlcs,
     narrowed,
@@ -286,34 +284,14 @@ def _with_progress(
     grant: PendingGrant, progress: Mapping[str, DeliveryProgress], snapshot: Snapshot
 ) -> PendingGrant:
     """Returns a grant without the changes whose predecessors have arrived."""
-    complete = {region: each.complete_hlc(grant.bucket) for region, each in progress.items()}
     awaited = []
     for stored in with_dependencies(grant, snapshot).awaited:
         if stored.is_lost:
             awaited.append(stored)
-            continue
-        if stored.dependencies is not None:
+        elif stored.dependencies is not None:
             awaited += still_awaited(stored, grant.bucket, progress, snapshot)
-            continue
-        announcements = (
-            AwaitedChange(stored.hlc, region, each.prerequisites[stored.hlc])
-            for region, each in progress.items()
-            if stored.hlc in each.prerequisites
-        )
-        # Two regions can use the same timestamp, and then the later prerequisite counts.
-        change = max([stored, *announcements], key=lambda each: (each.needs_hlc, each.region))
-        if change.region:
-            behind = [change.region] if complete.get(change.region, 0) < change.needs_hlc else []
-            relays = []
         else:
-            behind = [region for region, hlc in complete.items() if hlc < change.hlc]
-            relays = list(relayed_grants(snapshot, change.hlc).values())
-        if behind or relays:
-            is_lost = any(each.is_lost for each in relays) or any(
-                region not in progress or progress[region].has_lost_changes_before(change.hlc)
-                for region in behind
-            )
-            awaited.append(msgspec.structs.replace(change, is_lost=is_lost))
+            awaited += still_awaited_without_request(stored, grant.bucket, progress, snapshot)
     return msgspec.structs.replace(grant, awaited=tuple(awaited))
 
 

@@ -39,7 +39,7 @@ class AwaitedChange(Record, frozen=True):
         needs_hlc: The timestamp up to which the object changes of that region must have arrived.
         is_lost: Whether those changes will never arrive (`rucket.state.grants.lost_grants`).
         dependencies: What the change's request names (`rucket.state.grants.dependencies`). They
-            replace `needs_hlc`. None for a change of an earlier release or of a declaration.
+            replace `needs_hlc`. None for a change without a request.
     """
 
     hlc: Hlc

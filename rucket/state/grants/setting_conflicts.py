@@ -153,8 +153,8 @@ def _derive(snapshot: Snapshot, setting: Setting) -> SettingConflict:
         # The winner can be a repetition too, if it had to be written.
         if is_combined and (request.is_repetition or 0 < repeated_hlc < request.hlc):
             disputed.append(LosingRequest(request.region, request.hlc, request.content.value))
-        # A change without a request comes from a declaration or an older region. It may have seen
-        # every earlier request.
+        # A change without a request comes from an earlier release. It may have seen every earlier
+        # request.
         elif winners or request.is_repetition:
             overwritten.append(LosingRequest(request.region, request.hlc))
     return SettingConflict(tuple(disputed), tuple(overwritten))

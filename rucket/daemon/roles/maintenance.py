@@ -28,7 +28,11 @@ from rucket.daemon.wiring.build import (
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.jobs import build_jobs
 from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor, start_health_probes
-from rucket.daemon.wiring.regions import build_backlog_metrics, connect_regions
+from rucket.daemon.wiring.regions import (
+    build_backlog_metrics,
+    build_declaration_context,
+    connect_regions,
+)
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.run_files import JOBS_INTERVAL_S, jobs_file
 from rucket.devices.node_devices import DeviceWatch
@@ -111,7 +115,8 @@ async def main(
         await await_upgrade(parts.tasks, parts.index)
         cursors = LogCursors(resources.disk, resources.directory.log_cursors)
         await convert_event_cursor(gateway, cursors, has_sink=settings.events.sink != "none")
-        declaring = DECLARATIONS.apply(settings, gateway, partial(connect_regions, settings))
+        declared = build_declaration_context(settings, ports)
+        declaring = DECLARATIONS.apply(settings, declared, partial(connect_regions, settings))
         tasks.extend(work.start(parts.tasks, runner))
         tasks.append(spawn(declaring, "declarations"))
         tasks.append(spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"))

@@ -8,11 +8,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from rucket.daemon.sharing.siblings import SIBLINGS, Port
+from rucket.daemon.wiring.database import open_log
+from rucket.daemon.wiring.index_readers import thread_safe_index
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
@@ -232,6 +236,34 @@ def build_backlog_metrics(job_ports: JobPorts) -> RegionBacklogs:
         peers.append(Peer(client, pool, pool, pool))
     readers = resources.open_index(), resources.open_log()
     return RegionBacklogs(job_ports.context, peers, *readers, resources.create_tasks(1))
+
+
+def build_declaration_context(settings: Settings, job_ports: JobPorts) -> ServiceContext:
+    """Returns the context in which the declarations are applied."""
+    context, resources = job_ports.context, job_ports.resources
+    if not (clients := resources.connect_regions()):
+        return context
+    from rucket.service.declarations.region_requests import DeclaredChanges
+    from rucket.service.geo.requests.grant_dependencies import GrantDependencies
+    from rucket.service.geo.requests.setting_changes import SettingChanges
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.peers import Peer
+
+    peers = []
+    for client in clients.values():
+        pool = resources.create_tasks(_SPARE_THREAD_COUNT, is_awaited=False)
+        peers.append(Peer(client, pool, pool, pool))
+    dependencies = GrantDependencies(context, peers)
+    dependencies.open_log = partial(open_log, settings)
+    outgoing = OutgoingChanges(
+        context.settings.region,
+        thread_safe_index(settings),
+        context.blobs,
+        context.encryption,
+        context.settings.sealing_key,
+    )
+    changes = SettingChanges(context, outgoing, peers, dependencies)
+    return replace(context, commits=DeclaredChanges(context.commits, changes))
 
 
 def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:

@@ -23,6 +23,7 @@ from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.identities import review_group, review_policy, review_user
 from rucket.service.declarations.limits import review_limits
 from rucket.service.declarations.plan import catch_up
+from rucket.service.declarations.region_requests import for_restrictions
 from rucket.service.identity.users import find_requester
 
 if TYPE_CHECKING:
@@ -73,6 +74,7 @@ async def restrict_access(context: ServiceContext, declarations: Declarations, n
     Raises:
         OperatingError: The node cannot read or commit now. The call can be repeated.
     """
+    context = for_restrictions(context)
     await catch_up(context)
     with server_task("ApplyDeclarations"):
         decision = await record_access(context, declarations, node, is_caught_up=False)

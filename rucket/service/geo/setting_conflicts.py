@@ -9,6 +9,7 @@ import msgspec
 
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.compression import COMPRESSION
+from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.notifications import NOTIFICATION
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.rate_limits import RATE_LIMITS
@@ -16,6 +17,7 @@ from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
 from rucket.state.access.suspended_settings import suspended_settings
 from rucket.state.credentials.service_keys import DISABLED_BY, SERVICE_KEY_KINDS
+from rucket.state.declarations import DECLARED_LIMIT
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.setting_conflicts import setting_conflicts
 from rucket.state.iam import kinds, user_facts
@@ -146,7 +148,10 @@ def _describe(snapshot: Snapshot, setting: Setting) -> _Subject | None:
     """Returns None if the identity has been deleted, or if clients cannot store the setting."""
     if setting.kind == DISABLED_BY.number:  # The status of the key has the same conflict.
         return None
-    if setting.kind == BUCKET_SETTING:
+    is_document = setting.kind == BUCKET_SETTING
+    if setting.kind == DECLARED_LIMIT.number or (is_document and setting.name == DECLARED_LIMITS):
+        return None
+    if is_document:
         return _Subject("bucket", setting.owner, setting.name, _bucket_command(setting))
     title = KINDS[setting.kind].name.removeprefix("user-").removeprefix("iam-")
     if setting.kind in SERVICE_KEY_KINDS:

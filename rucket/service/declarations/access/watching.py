@@ -10,6 +10,7 @@ from rucket.ports.tasks import next_change_poll
 from rucket.service.audit.changes import server_task
 from rucket.service.declarations.access.deciding import Decision
 from rucket.service.declarations.access.enforcing import settle_access
+from rucket.service.declarations.region_requests import for_restrictions
 from rucket.state.access.authorization_epoch import authorization_epoch
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ async def check_access(
     Raises:
         OperatingError: The node cannot read or commit now. The call can be repeated.
     """
+    context = for_restrictions(context)
     decision = Decision(context, declarations, node)
     with server_task("ApplyDeclarations"):
         await settle_access(context, decision)

@@ -17,6 +17,8 @@ import msgspec
 
 from rucket.model.entities import Entity
 from rucket.model.errors import CommitUnknownError
+from rucket.model.setting_requests import UnsentWrites
+from rucket.service.geo.permissions.dependencies import local_dependency
 from rucket.service.geo.requests.change_kinds import Effect, Item, Kind, effect_of
 from rucket.service.geo.requests.request_confirmation import RequestConfirmation
 from rucket.service.geo.requests.setting_delivery import SettingDelivery
@@ -141,6 +143,28 @@ class SettingChanges:
         rows = [*_changes_to_deliver(command)]
         await confirmation.announce(effect, rows, ())
         return await self._commit(confirmation, command, effect, rows)
+
+    async def commit_declared(self, command: Record, *, is_restriction: bool) -> Record:
+        """Commits the command of a declaration. No client awaits it, so no region must confirm it.
+
+        Args:
+            is_restriction: Whether the command must not wait for any region. The other regions
+                cannot tell that it grants nothing, so it still names the local removals.
+        """
+        context, region = self._context, self._context.settings.region
+        with context.index.snapshot() as snapshot:
+            has_peers = has_joined_peers(snapshot, context.settings.other_regions)
+            is_recorded = has_peers and _is_recorded(snapshot, command)
+            scope = _scope_of_grant(snapshot, command)
+        if is_recorded:
+            assert isinstance(command, commands.SettingCommand), "only settings have requests"
+            dependencies, none = {}, UnsentWrites()
+            if scope is not None and is_restriction:
+                dependencies[region] = await local_dependency(context, scope, none, none)
+            elif scope is not None:
+                dependencies = await self._dependencies.find(scope)
+            command = msgspec.structs.replace(command, region=region, dependencies=dependencies)
+        return await context.commits.commit(command)
 
     async def _commit(
         self,

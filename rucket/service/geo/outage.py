@@ -19,6 +19,7 @@ from rucket.service.geo.progress.stream_notes import (
     STREAM_PREFIX,
     UNREACHABLE,
 )
+from rucket.service.geo.progress.unconfirmed_changes import count_unconfirmed_items
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S
@@ -57,7 +58,11 @@ async def view_status(context: GatewayContext, *, asks_peers: bool) -> GeoView:
         held_count = await count_held_buckets(context, region.name)
         obstacle = await find_obstacle(context, region.name, peer)
         return msgspec.structs.replace(
-            region, incoming=incoming, held_buckets=held_count, obstacle=obstacle
+            region,
+            incoming=incoming,
+            held_buckets=held_count,
+            obstacle=obstacle,
+            unconfirmed_changes=await context.index.query(count_unconfirmed_items, region.name),
         )
 
     spawn = context.tasks.spawn

@@ -67,6 +67,12 @@ def _requests(store: Store) -> Iterator[tuple[str, Callable[[], object]]]:
         "PutObjectTagging",
         lambda: s3.put_object_tagging(Bucket=name, Key="key", Tagging={"TagSet": []}),
     )
+    yield "CopyObject", lambda: s3.copy_object(Bucket=name, Key="copy", CopySource=f"{name}/key")
+    yield "PutObject, conditional", lambda: s3.put_object(Bucket=name, Key="copy", IfMatch="*")
+    yield (
+        "DeleteObject, conditional",
+        lambda: s3.delete_object(Bucket=name, Key="copy", IfMatch="*"),
+    )
     yield "DeleteObject", lambda: s3.delete_object(Bucket=name, Key="key")
     yield "DeleteObject, absent", lambda: s3.delete_object(Bucket=name, Key="absent")
     yield "CreateUser", lambda: iam.create_user(UserName=name)

@@ -26,7 +26,7 @@ from rucket.state.regions.causality import history_of_copy
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
 from rucket.state.versions.object_versions import VERSIONING_SUSPENDED, has_other_null_version
-from rucket.state.versions.revisions import revision_condition
+from rucket.state.versions.revisions import GUARD, revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -127,7 +127,7 @@ def _command(
         ),
         content=content,
         condition=(
-            WriteCondition(if_none_match=(ANY_ETAG,))
+            WriteCondition(if_none_match=(ANY_ETAG, GUARD))
             if current is None
             else WriteCondition(if_match=(revision_condition(current),))
         ),

@@ -65,13 +65,14 @@ def test_parts_are_streamed_to_the_region_of_their_upload(regions: Pair) -> None
     assert code_of(us.upload_part, **upload, PartNumber=1, Body=large) == "NoSuchUpload"
 
 
+@pytest.mark.parametrize("bucket", ["plain", "global"])
 @pytest.mark.parametrize("size_bytes", [100, 100_000, 2 * MIB])
 def test_a_conditional_write_has_one_winner_whose_data_is_readable(
-    regions: Pair, size_bytes: int
+    regions: Pair, bucket: str, size_bytes: int
 ) -> None:
     """The data is stored inline, in a small blob, or sent in pieces, depending on its size."""
     _, eu, us = regions
-    key = {"Bucket": "global", "Key": f"lock-{size_bytes}"}
+    key = {"Bucket": bucket, "Key": f"lock-{size_bytes}"}
     body = os.urandom(size_bytes)
     with ThreadPoolExecutor(2) as pool:
         codes = pool.map(
@@ -83,7 +84,7 @@ def test_a_conditional_write_has_one_winner_whose_data_is_readable(
     upload = {**key, "UploadId": us.create_multipart_upload(**key)["UploadId"]}
     parts = [{"PartNumber": 1, "ETag": us.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}]
     eu.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts}, IfMatch=etag)
-    copy = {"Bucket": "global", "Key": f"copy-{size_bytes}"}
+    copy = {"Bucket": bucket, "Key": f"copy-{size_bytes}"}
     us.copy_object(**copy, CopySource=key, IfNoneMatch="*")
     for name in (key, copy):
         assert [s3.get_object(**name)["Body"].read() for s3 in (us, eu)] == [body] * 2

@@ -2,6 +2,12 @@
 
 import pytest
 
+from rucket.service.commits import new_commit_id, store_notes
+from rucket.service.region_support import PEER_VERSION
+from rucket.state.commands import PutObject
+from rucket.state.regions.causality import UNKNOWN_TAGS, with_change_timestamps
+from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version
 from tests.simulation.geo.coordinated import completion, run_coordinated, status_of, texts
 from tests.simulation.geo.test_absence import await_opening
 from tests.simulation.geo.test_conditional_writes import CREATE, read, write
@@ -153,7 +159,8 @@ def test_a_bucket_that_two_regions_created_has_one_home_once_they_meet():
         regions.isolate("us")
         for name in ("eu", "us"):
             await regions.do(name, "PUT /state")
-        regions.links.cut.clear()
+        await regions.converge()
+        regions.stall_replication()
 
         statuses = await regions.at_once(
             *(write(regions, name, "put", "lock", CREATE) for name in ("eu", "us"))
@@ -186,6 +193,65 @@ def test_a_large_winner_crosses_each_slow_link_once(writer, kind):
         for name in ("ap", "eu", "us"):
             assert await read(regions, name, "large") == LARGE
         await regions.converge()
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("region", ["eu", "us"])
+def test_a_conditional_deletion_does_not_overtake_a_copy(region):
+    async def story(regions):
+        await prepare(regions)
+        await regions.do(region, "PUT /state/copy", "", {"x-amz-copy-source": "state/old"})
+
+        await regions.do(region, "DELETE /state/old", "", {"if-match": "*"})
+
+        for name in ("ap", "eu", "us"):
+            assert [await read(regions, name, key) for key in ("old", "copy")] == [None, "old"]
+
+    run_coordinated(story)
+
+
+def test_a_home_of_the_previous_release_is_not_asked():
+    """That release would commit the write, and then report that its outcome is unknown."""
+
+    async def story(regions):
+        await prepare(regions)
+        regions.isolate("eu")
+        context = regions._gateways["us"]
+        await store_notes(context, "geo/eu", PEER_VERSION.update(9))
+
+        await regions.do("us", "PUT /state/lock", "us", CREATE)
+
+    run_coordinated(story)
+
+
+def test_a_copy_does_not_make_withdrawn_tags_valid_again():
+    async def story(regions):
+        await prepare(regions)
+        await regions.do("us", "PUT /state/tagged", "data", {"x-amz-tagging": "class=temp"})
+        context = regions._gateways["us"]
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, "state"))
+        source, content = await context.index.look_up(
+            find_version, bucket.bucket_id, "tagged", None
+        )
+        marked = with_change_timestamps(source, [UNKNOWN_TAGS], source.hlc)
+        await context.commits.commit(
+            PutObject(
+                new_commit_id(context),
+                bucket.bucket_id,
+                "old",
+                marked,
+                content,
+                bucket_name="state",
+            )
+        )
+
+        for name in ("tagged", "old"):
+            copied = {"x-amz-copy-source": f"state/{name}"}
+            await regions.do("us", f"PUT /state/{name}-copy", "", copied)
+
+        for key, expected in (("old", []), ("old-copy", []), ("tagged-copy", ["temp"])):
+            assert texts(await regions.do("us", f"GET /state/{key}?tagging="), "Value") == expected
 
     run_coordinated(story)
 

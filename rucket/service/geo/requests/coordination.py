@@ -232,6 +232,4 @@ def _is_guard(command: KeyCommand) -> bool:
         return True  # See `commit_conditional`.
     if isinstance(command, DeleteObject):
         return is_guard([command.condition.if_match or ""])
-    if isinstance(command, PutObject) and command.is_copy and command.metadata.version_id:
-        return True  # A rewrite keeps the metadata of its source.
     return is_guard([*command.condition.if_match, *command.condition.if_none_match])

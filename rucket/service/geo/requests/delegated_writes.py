@@ -21,6 +21,7 @@ from rucket.model.errors import (
     OperatingError,
     RegionRejectedError,
     RegionUnreachableError,
+    ServiceUnavailable,
 )
 from rucket.model.messages.key_messages import ConditionalWrite, KeyRequest, ObjectRef
 from rucket.model.messages.region_messages import Batch, SentVersion
@@ -34,6 +35,7 @@ from rucket.service.geo.requests.home_decisions import (
 )
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.requests.required_regions import ask_required
+from rucket.service.geo.requests.winner_delivery import ask_each
 from rucket.service.geo.sending.delivery import RETRY_PAUSE_S, TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.sending.piece_sending import send_pieces
@@ -49,8 +51,9 @@ from rucket.state.commands import (
     PutObject,
     encode_command,
 )
-from rucket.state.outcomes import Committed, Conflicted, decode_outcome
+from rucket.state.outcomes import Committed, Conflicted, Rejected, decode_outcome
 from rucket.state.rules.bucket_revival import in_bucket
+from rucket.state.versions.copies import copies_of
 from rucket.state.versions.home_leases import NOT_HOME
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import find_tombstone
@@ -102,6 +105,14 @@ class DelegatedWrites:
             return refusal_without(home, error, f"It is the home of bucket {bucket.name}")
         if reply.home_region not in ("", home.name):
             return NOT_HOME
+        if isinstance(command, DeleteObject) and (
+            late := await self._deliver_copies(home, command)
+        ):
+            return Rejected(
+                ServiceUnavailable.code,
+                f"A copy of this object is still being replicated to region {late}. Nothing was "
+                "deleted. Try again.",
+            )
         try:
             write = await self._prepare(home, bucket, command)
         except FileNotFoundError:
@@ -155,6 +166,31 @@ class DelegatedWrites:
         if isinstance(command, CompleteMultipartUpload):
             command = msgspec.structs.replace(command, parts=())
         return ConditionalWrite(bucket.owner_id, encode_command(command), sent)
+
+    async def _deliver_copies(self, home: Peer, command: DeleteObject) -> str:
+        """Delivers this region's copies of an object, which the home's deletion would overtake.
+
+        Returns the name of a region that has not stored them in time, or an empty string.
+        """
+        context, place = self._context, (command.bucket_id, command.key, command.version)
+        found = await context.index.look_up(find_version, *place)
+        if found is None or (copies := copies_of(found[0])) is None:
+            return ""
+        deletion = RemovalChange(command.bucket_id, command.bucket_name, command.key, move=copies)
+        sender = context.settings.region, context.index, self._outgoing
+
+        async def deliver(peer: Peer) -> bool:
+            send = partial(require_replacements, *sender, peer, [deletion], is_decider=peer is home)
+            try:
+                await peer.wait_while_responsive(lambda: peer.messages.within(TIMEOUT_S, send()))
+            except TimeoutError:
+                return False
+            return True
+
+        results = await ask_each(context, self._keys.peers.values(), deliver)
+        if results.get(home.name) is not True:
+            return home.name
+        return next((name for name, result in results.items() if result is False), "")
 
     async def _deliver_replacement(
         self, home: Peer, bucket: BucketInfo, command: DeleteObject

@@ -32,13 +32,14 @@ from rucket.service.s3.renaming import RenameTargets, rename_object
 from rucket.service.s3.rewriting import Rewrite, commit_rewrite, concurrent_change_error
 from rucket.service.s3.versions import written_version_id
 from rucket.state.commands import WriteCondition
+from rucket.state.regions.causality import history_of_copy
 from rucket.state.regions.restore_notes import records_changes
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
 from rucket.state.versions.moves import former_name
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.placement import placement_group
-from rucket.state.versions.revisions import revision_of
+from rucket.state.versions.revisions import GUARD, revision_of
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.rewrite_access import authorize_write, implied_request
 from rucket.wire.s3.objects.copy_request import CopySourceRequest
@@ -217,7 +218,7 @@ class _Transfer:
             checksum = (lambda: ComputedChecksum(DEFAULT_ALGORITHM)) if source.parts else None
             return CopyPlan(self._new_metadata(bucket, source), checksum)
 
-        condition = WriteCondition(if_none_match=(ANY_ETAG,))
+        condition = WriteCondition(if_none_match=(ANY_ETAG, GUARD))
         stored = await copy_object(
             self._context,
             find,
@@ -236,4 +237,5 @@ class _Transfer:
         description = ObjectDescription(
             source.content_headers, source.user_metadata, source.storage_class, source.tags
         )
-        return new_metadata(self._context, bucket, self._write.requester, description)
+        metadata = new_metadata(self._context, bucket, self._write.requester, description)
+        return replace(metadata, history=history_of_copy(source))

@@ -15,6 +15,7 @@ from rucket.service.geo.requests.global_moves import announce_global_copy
 from rucket.service.s3 import copying
 from rucket.service.s3.copying import CopyPlan, NewChecksum
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED, new_metadata
+from rucket.state.regions.causality import history_of_copy
 from rucket.wire.http.headers import REDIRECT_LOCATION
 from rucket.wire.s3.objects.copy_request import CopySourceRequest
 from rucket.wire.s3.objects.object_reading import version_headers
@@ -144,6 +145,8 @@ class _CopyPlanner:
             authorize_copied_tags(self._request, self._bucket, "CopyObject", source.tags)
             description = msgspec.structs.replace(description, tags=source.tags)
         metadata = new_metadata(self._context, self._bucket, self._request.requester, description)
+        if not self._replaces_tags:
+            metadata = msgspec.structs.replace(metadata, history=history_of_copy(source))
         return CopyPlan(metadata, self._new_checksum(source))
 
     def _content_headers_of(self, source: ObjectMetadata) -> dict[str, str]:

@@ -610,9 +610,9 @@ def _build_client(
     )
     region_clients: dict[str, RegionClient] = {}
     coordinate: Callable[[ServiceContext], Commits] | None = None
+    spread: Callable[[ServiceContext], GlobalWrites] | None = None
     if settings.geo.is_enabled:
         local_region = settings.server.region
-        global_writes = None
         if serves_requests:
             region_clients = connect_regions(settings)
             fresh_index = thread_safe_index(settings)
@@ -620,9 +620,8 @@ def _build_client(
                 local_region, fresh_index, blobs, encryption, service_settings.sealing_key
             )
             peers = build_peers(settings, region_clients)
-            global_writes = GlobalWrites(index_reader, outgoing, peers, tasks, service_settings)
+            spread = partial(GlobalWrites, outgoing=outgoing, peers=peers)
             coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
-        local_commits = RegionCommits(local_commits, local_region, global_writes)
     else:
         local_commits = DetachedCommits(local_commits, index_reader, settings.server.region)
     members = None if cluster is None else cluster.members
@@ -645,6 +644,11 @@ def _build_client(
         peer_regions=region_clients,
         devices=DeviceAdministration(directory, index=thread_safe_index(settings)),
     )
+    if settings.geo.is_enabled:
+        global_writes = None if spread is None else spread(context)
+        context = replace(
+            context, commits=RegionCommits(local_commits, local_region, global_writes)
+        )
     # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
     registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()
     context = with_active_key(context, registered[0] if registered else b"")

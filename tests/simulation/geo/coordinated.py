@@ -130,7 +130,7 @@ def with_coordination(
     outgoing = OutgoingChanges(
         settings.region, index, gateway.blobs, gateway.encryption, settings.sealing_key
     )
-    spread = GlobalWrites(gateway.index, outgoing, peers, gateway.tasks, settings)
+    spread = GlobalWrites(gateway, outgoing, peers)
     commits = RegionCommits(gateway.commits, settings.region, spread)
     gateway = replace(gateway, commits=commits, peer_regions=links)
     return replace(gateway, commits=RegionCoordinator(gateway, outgoing, peers))

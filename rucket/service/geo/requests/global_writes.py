@@ -25,6 +25,7 @@ from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.permissions.grant_order import order_of_global_write
 from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
 from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.required_regions import ask_required
 from rucket.service.geo.sending.delivery import MERGED, deliver
 from rucket.service.geo.sending.peers import Peer, majority_of, reach_quorum
 from rucket.state.changes import VersionChange, changes_of
@@ -35,9 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo, Record
-    from rucket.ports.index import IndexReader
-    from rucket.ports.tasks import Tasks
-    from rucket.service.context import ServiceSettings
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.sending.outgoing import OutgoingBatch, OutgoingChanges
     from rucket.state.changes import Change
 
@@ -58,23 +57,17 @@ class GlobalWrites:
     """Synchronously sends this process's writes to other regions.
 
     Args:
-        index: Provides the consistency setting of each bucket.
+        context: Its `commits` port is not used.
         outgoing: Reads the changes. Called in worker threads.
     """
 
     def __init__(
-        self,
-        index: IndexReader,
-        outgoing: OutgoingChanges,
-        peers: Sequence[Peer],
-        tasks: Tasks,
-        settings: ServiceSettings,
+        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
     ) -> None:
-        self._index = index
+        self._context = context
+        self._index, self._tasks, self._settings = context.index, context.tasks, context.settings
         self._outgoing = outgoing
         self._peers = peers
-        self._tasks = tasks
-        self._settings = settings
 
     async def replicate(self, command: Record, hlc: int) -> None:
         """Waits until enough regions have received a command's changes.
@@ -127,9 +120,19 @@ class GlobalWrites:
     async def _deliver_to_quorum(
         self, peers: Sequence[Peer], needed: int, write: _Write, results: frozenset[Result]
     ) -> bool:
-        """Return whether enough regions confirmed the changes in time."""
-        send = partial(self._deliver, write, results)
-        return await reach_quorum(self._tasks, peers, needed, send, WAIT_S_MAX)
+        """Returns whether enough regions confirmed the changes in time, despite a restart."""
+        is_over = False
+
+        async def attempt(peer: Peer) -> bool:
+            if is_over:  # Otherwise, each write would keep calling a region that it does not need.
+                raise CommitUnknownError(f"the stream will send this write to region {peer.name}")
+            return await self._deliver(write, results, peer)
+
+        send = partial(ask_required, self._context, work=attempt)
+        try:
+            return await reach_quorum(self._tasks, peers, needed, send, WAIT_S_MAX)
+        finally:
+            is_over = True
 
     async def _encode(self, changes: Sequence[Change]) -> OutgoingBatch:
         build = partial(self._outgoing.build_batch, changes)

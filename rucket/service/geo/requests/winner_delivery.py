@@ -67,7 +67,7 @@ class WinnerDelivery:
     def __init__(self, context: ServiceContext, outgoing: OutgoingChanges, keys: KeySync) -> None:
         self._context = context
         self._keys = keys
-        self._writes = GlobalWrites(context.index, outgoing, (), context.tasks, context.settings)
+        self._writes = GlobalWrites(context, outgoing, ())
 
     async def deliver(
         self, peers: Iterable[Peer], bucket: BucketInfo, command: Record, outcome: Committed

@@ -18,6 +18,7 @@ Conditional writes are routed when they are committed (`rucket.service.geo.reque
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -38,6 +39,7 @@ from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.geo.requests.placement import home_of, is_read_here_first, placement_of
+from rucket.service.geo.requests.required_regions import ask_required
 from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
@@ -264,8 +266,9 @@ async def _execute_in_home_region(
             raise _in_transit_error()
         # The home region would report success for a version that it has not received yet.
         keys = coordinator.keys
+        push = partial(keys.push, bucket_name=bucket.name, refs=refs)
         try:
-            gone = await keys.push(keys.peers[home], bucket.name, refs)
+            gone = await ask_required(context, keys.peers[home], push)
         except OperatingError as error:
             raise region_unreachable_error(home) from error
         named = {ref.key for ref in refs if ref.version is not None or not is_deletion}

@@ -221,8 +221,7 @@ def _peer_of(pair):
 def _global_writes(pair):
     placement = encode_configuration(BucketPlacement(consistency="Global"))
     pair.apply(PutBucketConfiguration, 1, "bucket", PLACEMENT, placement)
-    peers, context = [_peer_of(pair)], pair.context
-    return GlobalWrites(pair.index, pair.outgoing, peers, context.tasks, context.settings)
+    return GlobalWrites(pair.context, pair.outgoing, [_peer_of(pair)])
 
 
 @each_size

@@ -380,9 +380,7 @@ async def test_a_grant_on_a_global_bucket_works_in_both_regions_when_it_returns(
     await deliver_all(eu, us)
     site = eu.site
     peers = [Peer(link, link, link, link)]
-    writes = GlobalWrites(
-        site.index, site._outgoing, peers, site.gateway.tasks, site.gateway.settings
-    )
+    writes = GlobalWrites(site.gateway, site._outgoing, peers)
     site.gateway = replace(site.gateway, commits=RegionCommits(site._log, "eu", writes))
     await eu.put("page")
     await eu.configure(POLICY, public(""))

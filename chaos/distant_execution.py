@@ -13,6 +13,7 @@ from chaos.execution import RunResult
 from chaos.scenario import Event
 from chaos.stages.distant_stage import LINK_BYTES_PER_S, distant_regions
 from chaos.system.distant_links import DistantLinks
+from chaos.system.distant_nodes import DistantNodes
 from chaos.verdicts.guarantee_verdicts import guarantee_verdicts
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.regions.workload.client import SetupError
@@ -26,7 +27,9 @@ if TYPE_CHECKING:
     from chaos.stages.distant_stage import DistantRegions
     from rucket_platform.histories.regions.calls import Call
 
-_ROUNDS: Final = (Fault.NONE, Fault.ISOLATION, Fault.NONE, Fault.ONE_WAY, Fault.ONE_LINK)
+_ROUNDS: Final = tuple(fault for fault in Fault if fault is not Fault.WRONG_CLOCK)
+"""The regions share one clock."""
+
 _BULK_SIZE_BYTES: Final = LINK_BYTES_PER_S * 3 // 2
 
 
@@ -62,9 +65,8 @@ async def _run_workload(regions: DistantRegions, plan: Plan) -> Workload:
     links = DistantLinks(regions.routes)
     endpoints = {name: [node.endpoint for node in nodes] for name, nodes in regions.nodes.items()}
     root = Credentials(regions.root.access_key_id, regions.root.secret_access_key)
-    async with links.serve(), http_client() as http:
-        await asyncio.to_thread(regions.servers.start)
-        sites = DistantSites(http, endpoints, root, links, _BULK_SIZE_BYTES)
+    async with links.serve(), http_client() as http, DistantNodes(regions.nodes).run() as nodes:
+        sites = DistantSites(http, endpoints, root, links, _BULK_SIZE_BYTES, nodes)
         if problem := await settle(sites) or await await_guarantees(sites):
             raise ChaosError(f"no fault was injected, because {problem}")
         workload = Workload(sites, plan, "chaos")

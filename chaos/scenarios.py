@@ -755,9 +755,10 @@ _GUARANTEES = tuple(
     Scenario(
         name,
         f"{regions} are 100 ms apart. Clients switch regions between their requests for objects, "
-        "buckets and identities, with and without partitions. The guarantees between regions hold.",
+        "buckets and identities, through partitions, slow links, a wrong secret, crashes and "
+        "`rucket geo away`. The guarantees between regions hold.",
         (),
-        duration_s=140,
+        duration_s=600,
         needs=_NEEDS_REGIONS | ({Requirement.POSTGRES} if RegionMode.DATABASE in modes else set()),
         regions=modes,
     )
@@ -768,6 +769,11 @@ _GUARANTEES = tuple(
             "guarantees-postgres",
             "A cluster with PostgreSQL and a server",
             (RegionMode.DATABASE, RegionMode.SERVER),
+        ),
+        (
+            "guarantees-clusters",
+            "A cluster and a cluster with PostgreSQL",
+            (RegionMode.CLUSTER, RegionMode.DATABASE),
         ),
     )
 )

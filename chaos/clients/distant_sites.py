@@ -12,7 +12,9 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
 
+from chaos.errors import ChaosError
 from chaos.system.distant_links import DELAY_S
+from chaos.system.distant_nodes import DistantNodes
 from rucket_platform.histories.regions.workload.sites import Response
 
 if TYPE_CHECKING:
@@ -36,6 +38,7 @@ class DistantSites:
 
     Args:
         endpoints: The URLs of the nodes, by region.
+        nodes: Controls the nodes. It is needed only for faults that concern them.
     """
 
     clock_error_s = 0.0
@@ -47,6 +50,7 @@ class DistantSites:
         root: Credentials,
         links: DistantLinks,
         bulk_size_bytes: int,
+        nodes: DistantNodes | None = None,
     ) -> None:
         self.regions = tuple(endpoints)
         self.root = root
@@ -54,7 +58,9 @@ class DistantSites:
         self.bulk_size_bytes = bulk_size_bytes
         self._http = http
         self._endpoints = {name: itertools.cycle(urls) for name, urls in endpoints.items()}
+        self._node_counts = {name: len(urls) for name, urls in endpoints.items()}
         self._links = links
+        self._nodes = nodes or DistantNodes({})
         self._started_s = time.monotonic()
 
     def now_s(self) -> float:
@@ -96,3 +102,35 @@ class DistantSites:
     async def heal(self) -> None:
         """See `Sites.heal`."""
         self._links.heal()
+
+    async def slow_down(self, cuts: Sequence[Cut], delay_s: float) -> None:
+        """See `Sites.slow_down`."""
+        pairs = {(cut.source, cut.target) for cut in cuts}
+        self._links.slow_down(pairs | {(target, source) for source, target in pairs}, delay_s)
+
+    async def stop(self, region: str) -> None:
+        """See `Sites.stop`."""
+        await self._nodes.kill(region)
+
+    async def start(self, region: str) -> None:
+        """See `Sites.start`."""
+        self._nodes.begin_start(region)
+
+    async def set_secret(self, region: str, *, is_wrong: bool) -> None:
+        """See `Sites.set_secret`."""
+        await self._nodes.set_secret(region, is_wrong=is_wrong)
+
+    async def shift_clock(self, region: str, shift_s: float) -> None:
+        """See `Sites.shift_clock`.
+
+        Raises:
+            ChaosError: Always, because no region has a clock of its own.
+        """
+        raise ChaosError(
+            f"cannot shift the clock of {region} by {shift_s:g} s, because all regions use this "
+            "machine's clock. Use the simulator for this fault."
+        )
+
+    def node_count(self, region: str) -> int:
+        """See `Sites.node_count`."""
+        return self._node_counts[region]

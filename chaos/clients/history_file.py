@@ -51,7 +51,7 @@ def history_file(records: ClientRecords, events: Sequence[Event]) -> bytes:
 def region_history_file(history: RegionHistory, schedule: Schedule) -> bytes:
     """Return the requests and the faults of a run on distant regions, in the same format."""
     lines = [
-        *({"type": "cut", **asdict(cut)} for cut in schedule.cuts),
+        *({"type": type(it).__name__.lower(), **asdict(it)} for it in schedule.faults),
         *({"type": "settled", "at_s": at_s} for at_s in schedule.settled_s),
         *({"type": "call", **asdict(call), "kind": call.kind.name} for call in history.calls),
     ]

@@ -1,4 +1,4 @@
-"""TCP links that delay all traffic between regions, and that can be cut."""
+"""TCP links that delay all traffic between regions, and that can be cut or slowed down."""
 
 from __future__ import annotations
 
@@ -24,10 +24,15 @@ class LinkRoute(NamedTuple):
 
 
 class DistantLink:
-    """Relays the connections of one route. Call its methods in the event loop."""
+    """Relays the connections of one route. Call its methods in the event loop.
+
+    Attributes:
+        delay_s: The time that data takes in each direction.
+    """
 
     def __init__(self, route: LinkRoute) -> None:
         self.route = route
+        self.delay_s = DELAY_S
         self._is_open = asyncio.Event()
         self._is_open.set()
         self._refuses = False
@@ -52,7 +57,8 @@ class DistantLink:
             connection.cancel()
 
     def heal(self) -> None:
-        """End the cut. Connections that have not timed out continue."""
+        """End the cut and the additional delay. Connections that have not timed out continue."""
+        self.delay_s = DELAY_S
         self._refuses = False
         self._is_open.set()
 
@@ -79,8 +85,8 @@ class DistantLink:
         async def receive() -> None:
             with suppress(OSError):
                 while chunk := await reader.read(_CHUNK_BYTES):
-                    chunks.put_nowait((now_s() + DELAY_S, chunk))
-            chunks.put_nowait((now_s() + DELAY_S, b""))
+                    chunks.put_nowait((now_s() + self.delay_s, chunk))
+            chunks.put_nowait((now_s() + self.delay_s, b""))
 
         async def deliver() -> None:
             while True:
@@ -116,7 +122,13 @@ class DistantLinks:
             if (link.route.source, link.route.target) in pairs:
                 link.cut(is_silent=is_silent)
 
+    def slow_down(self, pairs: Collection[tuple[str, str]], delay_s: float) -> None:
+        """Add a delay to the connections that the first region of each pair opens to the second."""
+        for link in self._links:
+            if (link.route.source, link.route.target) in pairs:
+                link.delay_s = DELAY_S + delay_s
+
     def heal(self) -> None:
-        """End all cuts."""
+        """End all cuts and additional delays."""
         for link in self._links:
             link.heal()

@@ -2,6 +2,7 @@
 
 import json
 import math
+import os
 import re
 import subprocess
 import sys
@@ -77,6 +78,10 @@ def grade(target, number, *, is_stack=False, permits=Permit, timeout_s=60, patie
     return runner.results[0]
 
 
+def names_of(result):
+    return [difference.name for difference in result.evidence.differences]
+
+
 def error(status, code):
     return Reply(status, {}, f"<Error><Code>{code}</Code></Error>".encode())
 
@@ -127,7 +132,7 @@ def test_a_healthy_store_is_graded_with_few_requests_and_without_waiting(target,
     code, checks = verify(target, "--only=Guarantees", "--propagation-s=86400", *allowed)
 
     assert code == 0
-    assert {checks[f"Guarantee {n}"]["grade"] for n in (1, 2, 3, 4, 5, 7)} == {"kept"}
+    assert {checks[f"Guarantee {n}"]["grade"] for n in (1, 2, 3, 4, 5, 7, 10)} == {"kept"}
     assert len(requests) < 1000
 
 
@@ -194,6 +199,47 @@ def test_a_breach_proves_nothing_if_a_peer_may_have_timed_out(target, alter, mon
     assert "may have been unreachable" in result.evidence.text
 
 
+def test_a_slow_peer_does_not_excuse_a_change_that_succeeded_too_early(target, alter, monkeypatch):
+    monkeypatch.setattr(examination, "_REACHABLE_S", 0)
+    alter(stale_tags)
+
+    result = grade(target, 5, is_stack=True, permits=())
+
+    assert (result.grade, result.status) == (Grade.BROKEN, Status.FAILED)
+
+
+def test_two_winners_in_a_default_bucket_break_guarantee_10(target, alter):
+    alter(lambda _, reply: Reply(200, {}, b"") if reply.status == 412 else None)
+
+    result = grade(target, 10, permits=())
+
+    assert result.grade is Grade.BROKEN
+    assert "guarantee-10/two-winners/ConditionalWrites" in names_of(result)
+
+
+def test_a_deletion_that_overtakes_a_copy_gets_a_script_that_repeats_the_copy(target, alter):
+    def hide_copy(request, _):
+        is_read = request.method == "GET" and request.url.endswith("/renamed")
+        return error(404, "NoSuchKey") if is_read else None
+
+    alter(hide_copy)
+
+    result = grade(target, 3)
+
+    assert names_of(result) == ["guarantee-3/copy-overtaken/Rename"]
+    (script,) = result.evidence.files.values()
+    done = subprocess.run(
+        [sys.executable, "-", target.endpoint, target.endpoint],
+        input=script.decode(),
+        env=os.environ | {"CATCH_UP_S": "0"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    assert re.search("GET /[-\\w]+/renamed 200 w2 w1", done.stdout)
+
+
 @pytest.mark.parametrize(("stale_count", "expected"), [(2, Grade.KEPT), (99, Grade.BROKEN)])
 def test_a_wrong_final_state_counts_only_if_it_persists(target, alter, stale_count, expected):
     counts = {}
@@ -235,11 +281,13 @@ def test_a_grant_without_effect_does_not_keep_guarantee_7(target, alter):
     assert "the public policy had no effect" in result.evidence.text
 
 
-def test_a_guarantee_is_not_kept_if_the_store_supports_only_a_part(target):
+def test_a_guarantee_is_not_kept_if_the_store_supports_only_a_part(target, alter):
+    alter(lambda it, _: error(501, "NotImplemented") if "if-none-match" in it.headers else None)
+
     result = grade(target, 10)
 
     assert (result.grade, result.status) == (Grade.NOT_CHECKED, Status.NOT_APPLICABLE)
-    assert re.search("no Global buckets.*no breach for deleting a version", result.evidence.text)
+    assert re.search("PutObject got 501.*no breach for deleting a version", result.evidence.text)
 
 
 def test_a_request_that_comes_too_late_for_its_race_keeps_nothing(target, monkeypatch):

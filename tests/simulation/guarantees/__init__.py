@@ -2,31 +2,46 @@
 
     python -m tests.simulation.guarantees 0..1000 --quiet  # seeded runs
     python -m tests.simulation.guarantees --replay 17  # every request, cut and log line of one run
-    python -m tests.simulation.guarantees 0..50 --story settings  # only one story
+    python -m tests.simulation.guarantees 0..50 --story settings --fault away  # one story and fault
 
 A seed runs three *stories* concurrently, on two or three regions that are 100 ms apart. Each story
 has its own buckets and identities. Its client switches regions between dependent requests, repeats
 earlier values and deletes what is absent.
 
-- `objects`, `versioned`, `locked`: Writes, deletions, copies onto the same key, tags, ACLs and
-  locks, with and without version IDs
+- `objects`, `versioned`, `locked`: Writes, deletions, copies, multipart uploads and copies, tags,
+  ACLs and locks, with and without version IDs
 - `late-versioning`, `suspension`, `late-lock`: The same requests, while the story enables or
   suspends versioning, or enables Object Lock
-- `global`: Races of conditional writes in a `Global` bucket, and changes of its home region
+- `renames`: Large objects are copied and then deleted, while another region watches both names.
+- `conditions`, `global`: Races of conditional writes, and deletions that release such locks. The
+  `Global` bucket also changes its home region.
 - `settings`: A bucket's policy, ACL, public access block, lifecycle rules, tags and versioning. An
   anonymous client tries each permission.
 - `identities`: Keys, inline and managed policies, memberships, tags and statuses, through the IAM
   and MinIO APIs. The user tries each permission.
 - `users`: Users of one name are created, granted access and deleted.
+- `roles`: Sessions are started and revoked, and their roles are changed and deleted.
+- `newcomers`: New buckets, users and keys are set up, and unchanged settings are stored again.
 - `namesakes`, `two-owners`: Buckets of one name are created, filled, published and deleted, by one
   account or by two.
 
-A run has one or two rounds. A round may isolate a region, cut one link, or cut one direction of a
-link. Large objects cause backlogs, and clocks differ by up to 300 ms. After each round, the regions
-catch up and the stories read their state in every region. The stories then restore a conflict,
-store conflicting settings again, and run the lifecycle rules. Every tenth seed has a cluster, and
-half of those clusters have a database. A seed takes about two CPU seconds on average, measured on a
-busy machine with two cores.
+A run has one or two rounds, each with at most one fault:
+
+- `isolation`, `one-link`, `one-way`: A region is cut off, one link is cut, or one direction is cut.
+- `slow-link`: The messages from and to a region take two or five seconds longer.
+- `wrong-secret`: One node has another `geo.secret`.
+- `wrong-clock`: A region's clock is 30 seconds ahead or behind.
+- `restart`, `crash`: A region loses power, for a few seconds or for the whole round.
+- `away`: A region loses power and is declared away. The stories continue while it returns, and read
+  their state there as soon as it serves.
+- `split`: Both sides of a partition declare each other away and keep their clients. This fault
+  exercises the rules for conflicts.
+
+Large objects cause backlogs, and clocks differ by up to 300 ms. After each round, the regions catch
+up and the stories read their state in every region. The stories then restore a conflict, store
+conflicting settings again, and run the lifecycle rules. Every tenth seed has a cluster, and half of
+those clusters have a database. A seed takes about two CPU seconds on average, measured on a busy
+machine with two cores.
 
 Reading a breach
 ----------------
@@ -48,7 +63,13 @@ draw that line:
   up since the link healed.
 - A region cannot have seen a change if no route was open for long enough, even through a third
   region.
-- A request that got 503 or no response may or may not have taken effect.
+- A successful change to a bucket or an identity is in force in every region. The exceptions are an
+  item that was created during the outage, and a region that keeps its clients while it is away.
+- A withdrawal that got 503 is in force in its own region. Any other change that got 503 has had no
+  effect if the link had been cut for ten seconds. Otherwise, a request that got 503 or no response
+  may or may not have taken effect.
+- A restart of up to seven seconds is no reason for a 503 in another region. The exception is a
+  request that the home region was deciding when it crashed.
 - A grant may be held until the regions have caught up. After that, only a listed conflict excuses a
   denial.
 
@@ -59,14 +80,14 @@ because that changes the guarantee.
 Limits of the guarantee checker
 -------------------------------
 
-- No node crashes, no disk is lost, and all regions run the same release. The product simulator
-  covers crashes and lost disks.
-- The stories use no roles, sessions, moves or multipart uploads. They delete no group or managed
-  policy, and bypass no retention.
+- A crash stops all nodes of a region. No disk is lost, and all regions run the same release. The
+  product simulator covers single nodes and lost disks.
+- The stories use no moves, share links or identity providers. They delete no group or managed
+  policy, and bypass no retention. A multipart upload has one part, and stays in one region.
 - Each permission has one grant, so the stories do not move a permission from one policy to another.
 - The checker does not require a listed conflict when two regions create users with one name.
 - The checker matches a listed conflict by the name of its bucket or identity, and does not run the
   command that resolves it.
 - The simulator polls the logs less often than a real server, and does not use the real HTTP client
-  or its timeouts.
+  or its timeouts. It imitates the TLS failure that a wrong secret causes.
 """

@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import replace
 from functools import partial
 
-from rucket_platform.histories.regions.workload.plan import STORIES, Plan
+from rucket_platform.histories.regions.workload.plan import STORIES, Fault, Plan
 from tests.simulation.guarantees.run import run_seed, run_seeds
 from tests.simulation.seeds import parse_seeds
 
@@ -27,12 +27,15 @@ def _parse_options():
     parser.add_argument(
         "--story", action="append", choices=STORIES, help="replace the stories of each seed"
     )
+    parser.add_argument("--fault", type=Fault, choices=Fault, help="use it in every round")
     parser.add_argument("--quiet", action="store_true", help="print only the summary")
     return parser.parse_args()
 
 
 def _plan(options, seed):
     plan = Plan.of(seed)
+    if options.fault:
+        plan = replace(plan, rounds=tuple(replace(it, fault=options.fault) for it in plan.rounds))
     return replace(plan, stories=tuple(options.story)) if options.story else plan
 
 
@@ -52,7 +55,7 @@ def _replay(options):
     for call in result.history.calls:
         entries = (f"\n        {' '.join(filter(None, entry))}" for entry in call.entries)
         lines.append((call.started_s, f"{call}{''.join(entries)}"))
-    lines += [(cut.started_s, str(cut)) for cut in result.schedule.cuts]
+    lines += [(fault.started_s, str(fault)) for fault in result.schedule.faults]
     lines += [(it, f"{it:.3f} the regions have caught up") for it in result.schedule.settled_s]
     for _, line in sorted(lines, key=lambda each: each[0]):
         _say(line)
@@ -82,6 +85,7 @@ def main():
         _say(f"{len(seeds):>4} {kind}\n     seeds {' '.join(map(str, seeds[:_SEEDS_SHOWN]))}")
     if failed:
         stories = "".join(f" --story {name}" for name in options.story or ())
+        stories += f" --fault {options.fault}" if options.fault else ""
         _say(f"Replay with: python -m tests.simulation.guarantees --replay {min(failed)}{stories}")
     return 1 if failed else 0
 

@@ -16,7 +16,8 @@ from tests.simulation.database.node import DatabaseNode
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.coordinated import with_coordination
 from tests.simulation.geo.region_world import RegionMixin, StreamCounts, serve_both
-from tests.simulation.geo.ways import Way
+from tests.simulation.geo.ways import TasksWithWays, Way
+from tests.simulation.guarantees.links import NodeLinks
 from tests.simulation.world import DEVICES, World
 from tests.simulation.world_settings import WorldSettings
 
@@ -37,6 +38,9 @@ class _NoWitness(EventWitness):
     def committed(self, entries):
         """Ignores the commands."""
 
+    def log_was_opened(self, last_sequence_number):
+        """Ignores a restart."""
+
 
 class _RegionServer(RegionMixin):
     """A server whose clock is off by the constant offset of its region."""
@@ -47,6 +51,7 @@ class _RegionServer(RegionMixin):
         self._region = region
         self.others = region.others
         self.observer = StreamCounts()
+        self.region_links = NodeLinks(region.links)
         self._ways = region.links  # A cluster node replaces this attribute with its blob links.
         super().__init__(*arguments)
         self.machine.clock.leap(region.clock_offset_ms)
@@ -60,8 +65,8 @@ class _RegionServer(RegionMixin):
         return merged(super()._config_values(), _CONFIG) | {"events": {}}
 
     def _job_resources(self, process):
-        resources, region = super()._job_resources(process), self._region
-        resources.regions = {name: Way(region.links, region.name, name) for name in self.others}
+        resources, links = super()._job_resources(process), self.region_links
+        resources.regions = {name: Way(links, self.region_name, name) for name in self.others}
         return resources
 
     def _adapted(self, job):
@@ -71,9 +76,7 @@ class _RegionServer(RegionMixin):
     def _new_context(self, process, devices=None):
         context = super()._new_context(process, devices)
         if any(process is role.process for role in self.gateways):
-            return with_coordination(
-                context, self.whole_index(process), process, self._region.links
-            )
+            return with_coordination(context, self.whole_index(process), process, self.region_links)
         return context
 
     def _start_gate(self, gateway):
@@ -82,7 +85,8 @@ class _RegionServer(RegionMixin):
     def _make_gateway(self, process, devices=None):
         index = self.whole_index(process)
         reader = SimpleNamespace(is_needed=lambda: False, read=index.read, snapshot=index.snapshot)
-        return replace(super()._make_gateway(process, devices), offloading_index=reader)
+        gateway = super()._make_gateway(process, devices)
+        return replace(gateway, offloading_index=reader, tasks=TasksWithWays(process))
 
 
 class _SingleServer(_RegionServer, World):
@@ -139,6 +143,36 @@ class Region:
         for node in self._nodes:
             node.prepare_disk()
             node.start()
+
+    @property
+    def node_count(self):
+        """The number of nodes."""
+        return len(self._nodes)
+
+    def crash(self):
+        """Cuts the power of all nodes until `resume` is called."""
+        for node in self._nodes:
+            node.is_halted = True
+            node.cut_power()
+
+    def resume(self):
+        """Starts the nodes again."""
+        for node in self._nodes:
+            node.resume()
+
+    def shift_clocks(self, shift_ms):
+        """Sets the wall clocks of all nodes forward or back."""
+        for node in self._nodes:
+            node.machine.clock.leap(shift_ms)
+
+    def set_secret(self, *, is_wrong):
+        """Changes the secret of the first node."""
+        self._nodes[0].region_links.has_wrong_secret = is_wrong
+
+    def is_stranger(self, gateway):
+        """Whether a gateway has the wrong secret."""
+        node = self._nodes[0]
+        return node.region_links.has_wrong_secret and gateway in node.running_gateways()
 
     def is_ready(self, process):
         """Whether every node serves requests with the newest cluster version."""

@@ -93,9 +93,11 @@ class SimulatedSites:
         if request.method in ("PUT", "POST"):
             headers["content-length"] = str(len(request.body))
         if credentials is not None:
+            if credentials.session_token:
+                headers["x-amz-security-token"] = credentials.session_token
             headers |= sign_headers(
                 SignedRequest(request.method, path, query, headers),
-                SigningCredentials(*credentials, region, request.service),
+                SigningCredentials(*credentials[:2], region, request.service),
                 self._clock.wall_ms(),
                 hashlib.sha256(request.body).hexdigest(),
             )
@@ -111,5 +113,25 @@ class SimulatedSites:
         self._links.cut = {(cut.source, cut.target) for cut in cuts}
         self._links.cut |= {(cut.target, cut.source) for cut in cuts if cut.is_total}
 
+    async def slow_down(self, cuts, delay_s):
+        for cut in cuts:
+            self._links.delays_s[cut.source, cut.target] = delay_s
+            self._links.delays_s[cut.target, cut.source] = delay_s
+
     async def heal(self):
-        self._links.cut = set()
+        self._links.cut, self._links.delays_s = set(), {}
+
+    async def stop(self, region):
+        self._links.regions[region].crash()
+
+    async def start(self, region):
+        self._links.regions[region].resume()
+
+    async def set_secret(self, region, *, is_wrong):
+        self._links.regions[region].set_secret(is_wrong=is_wrong)
+
+    async def shift_clock(self, region, shift_s):
+        self._links.regions[region].shift_clocks(round(1000 * shift_s))
+
+    def node_count(self, region):
+        return self._links.regions[region].node_count

@@ -12,7 +12,8 @@ from tests.simulation.guarantees.servers import CLUSTER, DATABASE, SERVER
 from tests.simulation.guarantees.sites import Layout
 from tests.simulation.tiers import slow_except
 
-_ROUNDS = (Round(), Round(Fault.ISOLATION))
+_ROUNDS = (Round(), Round(Fault.ISOLATION), Round(Fault.SPLIT))
+_TWO_SERVERS = Layout((SERVER, SERVER), (0, 0), 2.0)
 
 
 def check(result):
@@ -26,32 +27,21 @@ def test_the_guarantees_hold(seed):
 
 @pytest.mark.parametrize("story", STORIES)
 def test_each_story_passes_on_healthy_links_and_in_a_partition(story):
-    check(run_seed(0, Plan(0, (story,), _ROUNDS), Layout((SERVER, SERVER), (0, 0), 2.0)))
+    check(run_seed(0, Plan(0, (story,), _ROUNDS), _TWO_SERVERS))
+
+
+@pytest.mark.parametrize("fault", [it for it in Fault if Round(it) not in _ROUNDS])
+def test_the_guarantees_hold_through_each_fault(fault):
+    plan = Plan(0, ("identities", "conditions", "newcomers"), (Round(fault),))
+    check(run_seed(0, plan, _TWO_SERVERS))
 
 
 @pytest.mark.parametrize("mode", [CLUSTER, DATABASE])
 def test_the_guarantees_hold_with_a_cluster(mode):
-    plan = replace(Plan.of(0), stories=("objects", "settings"), rounds=_ROUNDS[:1])
+    plan = replace(Plan.of(0), stories=("conditions", "settings"), rounds=(Round(Fault.RESTART),))
     check(run_seed(0, plan, Layout((mode, SERVER), (0, 20), 2.0)))
 
 
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second
-
-
-def test_a_user_is_removed_although_its_permissions_are_still_arriving():
-    check(run_seed(5109))
-
-
-def test_a_grant_follows_the_overwrite_of_an_object_in_transit():
-    check(run_seed(40298))
-
-
-def test_activating_a_key_again_ends_all_of_its_conflicts():
-    check(run_seed(10056))
-
-
-@pytest.mark.parametrize("seed", [218530397, 218530660])
-def test_a_region_is_still_asked_after_its_data_was_late(seed):
-    check(run_seed(seed))

@@ -45,7 +45,7 @@ class Kind(enum.Enum):
 
     WRITE = enum.auto()
     COPY = enum.auto()
-    """Copies an object onto its own key."""
+    """Copies an object within its bucket, in one request or as a multipart upload."""
 
     DELETE = enum.auto()
     DELETE_VERSION = enum.auto()
@@ -59,7 +59,7 @@ class Kind(enum.Enum):
     """Restores a version that lost a conflict."""
 
     ADMINISTER = enum.auto()
-    """Makes a change that only has to succeed, such as the creation of a user."""
+    """Makes a change whose result no rule models."""
 
     READ = enum.auto()
     READ_ATTRIBUTE = enum.auto()
@@ -80,6 +80,27 @@ QUERIES: Final = frozenset(
         *(Kind.LIST_BUCKETS, Kind.LIST_VERSIONS, Kind.LIST_CONFLICTS),
     }
 )
+
+
+SETTING_CHANGES: Final = frozenset(
+    {Kind.SET, Kind.CREATE_BUCKET, Kind.DELETE_BUCKET, Kind.ADMINISTER}
+)
+
+
+class Effect(enum.Enum):
+    """What a change to a bucket or an identity does while a region does not confirm it."""
+
+    ORDINARY = "ordinary"
+    """It gets 503, unless it changes nothing or the absent region cannot have its item yet."""
+
+    CREATION = "creation"
+    """It creates a bucket, an identity or a further key, and succeeds."""
+
+    WITHDRAWAL = "withdrawal"
+    """It takes effect in its region at once, and gets 503."""
+
+    LOCAL = "local"
+    """It needs no other region, like the start of a session."""
 
 
 class Requirement(NamedTuple):
@@ -116,6 +137,8 @@ class Call:
         subject: The bucket or identity.
         item: The key or setting.
         value: The value to store. For an object, this is an ID that no other write has.
+        parent: The identity to which the subject belongs, if the subject is a key.
+        source: For a copy, the key that it reads, unless that is its own key.
         attribute: The attribute of an object that the request changes or reads.
         attributes: The attributes that a new object gets.
         version: The version that the request names, or that its response has assigned.
@@ -123,6 +146,7 @@ class Call:
         requires: For a probe, all settings that must permit it.
         refusals: The error codes that the API defines for this request in some state.
         status: The HTTP status, or 0 without a response.
+        message: The explanation of a 503.
         found: The value that a query has returned.
         body: For a read, the ID of the write that uploaded the data.
     """
@@ -134,6 +158,9 @@ class Call:
     item: str = ""
     value: str = ABSENT
     actor: str = ROOT
+    effect: Effect = Effect.ORDINARY
+    parent: str = ""
+    source: str = ""
     attribute: str = ""
     attributes: Mapping[str, str] = field(default_factory=dict)
     version: str = ""
@@ -144,10 +171,16 @@ class Call:
     ended_s: float = math.inf
     status: int = 0
     code: str = ""
+    message: str = ""
     found: str = ABSENT
     body: str = ""
     etag: str = ""
     entries: tuple[Entry, ...] = ()
+
+    def __post_init__(self) -> None:
+        """Derives the effect that follows from the kind."""
+        if self.kind is Kind.CREATE_BUCKET:
+            self.effect = Effect.CREATION
 
     @property
     def is_done(self) -> bool:
@@ -160,6 +193,11 @@ class Call:
         return HTTPStatus.MULTIPLE_CHOICES <= self.status < HTTPStatus.INTERNAL_SERVER_ERROR
 
     @property
+    def is_unavailable(self) -> bool:
+        """Whether the response asks the client to try again later."""
+        return self.status == HTTPStatus.SERVICE_UNAVAILABLE
+
+    @property
     def is_unknown(self) -> bool:
         """Whether the request may or may not have taken effect."""
         return not (self.is_done or self.is_refused)
@@ -170,6 +208,7 @@ class Call:
             self.action,
             "/".join(filter(None, (self.subject, self.item))),
             self.value and f"= {self.value}",
+            self.source and f"from {self.source}",
             *(f"{name}={value}" for name, value in self.attributes.items() if value),
             self.version and f"version {self.version}",
             self.expected is not None and f"if {self.expected or 'absent'}",
@@ -178,6 +217,7 @@ class Call:
         response = [
             str(self.status or "no response"),
             self.code,
+            self.message and f"({self.message})",
             self.found,
             self.body not in {"", self.found} and f"with the data of {self.body}",
             self.kind.name.startswith("LIST") and f"{len(self.entries)} entries",

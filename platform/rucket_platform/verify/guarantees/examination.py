@@ -3,6 +3,7 @@
 A slow machine must never look like a breach. A wrong final state counts only if it persists. An
 attempt with a failed request proves nothing, and is repeated. Rucket treats a peer that does not
 respond within 3 seconds as unreachable, so a breach there must occur twice without such a delay.
+That excuse does not cover guarantee 5, which holds in every region that is not declared away.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ _CLOCK_ERROR_S_MAX: Final = 0.5
 _WAITING_KINDS: Final = frozenset(
     {Kind.SET_ATTRIBUTE, Kind.COPY, Kind.DELETE_VERSION, Kind.DELETE_BUCKET}
 )
+_IN_EVERY_REGION: Final = 5
 _FAILED_REQUESTS: Final = frozenset({Rule.OBJECT_UNAVAILABLE, Rule.CHANGE_UNAVAILABLE})
 
 
@@ -160,16 +162,14 @@ class Examination:
                     outcome.problem = str(error)
 
     async def _survey(self) -> None:
-        statuses = await rucket_statuses(self.sites)
-        for region, status in statuses.items():
+        for region, status in (await rucket_statuses(self.sites)).items():
             if report := status.get("guarantees"):
                 self._has_peer_timeout = True
                 if not report["in_force"]:
                     self.suspension = f"{region} reports that {report['reason']}"
-        for outcome in self.outcomes:
-            if outcome.kind.needs_rucket and not statuses:
-                outcome.problem = "the store offers no Global buckets to this key"
-                outcome.is_unsupported = True
+            for peer in status["regions"]:
+                if peer.get("away_since_ms") is not None:
+                    self.suspension = f"{region} has declared {peer['name']} away"
 
     async def _runnable(self, bucket: str) -> list[Outcome]:
         """Return the outcomes that need an attempt, and for which the clocks are close enough."""
@@ -290,7 +290,16 @@ class Examination:
         outcome, trial = attempt.outcome, attempt.trial
         # The guarantees allow 503 for the waiting kinds, whose repetition is harmless.
         exchanges = trial.transcript.exchanges
-        requests = (it.request for call, it in exchanges.items() if call.kind not in _WAITING_KINDS)
+        requests = (
+            it.request
+            for call in exchanges
+            if call.kind not in _WAITING_KINDS
+            for it in exchanges[call]
+        )
+        is_inexcusable = bool(attempt.breaches) and all(
+            it.rule.guarantee == _IN_EVERY_REGION for it in attempt.breaches
+        )
+        doubt = "" if is_inexcusable else doubt
         if any(map(self.sites.may_have_applied_twice, requests)):
             doubt = doubt or "a request was repeated after a 503"
         outcome.problem, outcome.is_unsupported = attempt.problem, attempt.is_unsupported
@@ -306,7 +315,7 @@ class Examination:
             outcome.problem = doubt
         else:
             outcome.sightings.append((trial, attempt.breaches))
-            outcome.is_broken = len(outcome.sightings) > self._has_peer_timeout
+            outcome.is_broken = is_inexcusable or len(outcome.sightings) > self._has_peer_timeout
             outcome.problem = "" if outcome.is_broken else "a breach occurred only once"
 
 

@@ -7,19 +7,23 @@ import re
 import textwrap
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
 
 from rucket_platform.histories.regions.breach import Rule
 from rucket_platform.histories.regions.calls import ANONYMOUS, QUERIES, ROOT, Kind
+from rucket_platform.histories.regions.workload.documents import element, plain_etag
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from rucket_platform.histories.regions.breach import Breach
     from rucket_platform.histories.regions.calls import Call
+    from rucket_platform.histories.regions.workload.sites import Request
+    from rucket_platform.verify.guarantees.transcript import Exchange
     from rucket_platform.verify.guarantees.trials import Trial
 
 _DISAGREEMENTS: Final = frozenset({Rule.OBJECTS_DIFFER, Rule.SETTINGS_DIFFER})
-_START: Final = """import base64, hashlib, os, re, sys, time, uuid
+_START: Final = """import base64, hashlib, os, re, sys, time, urllib.parse, uuid
 from concurrent.futures import ThreadPoolExecutor
 import botocore.auth, botocore.awsrequest, botocore.httpsession, botocore.session
 
@@ -129,7 +133,9 @@ class _Writer:
             if index in pauses_s and index:
                 pause_s = pauses_s[index]
                 yield f"time.sleep({'CATCH_UP_S' if pause_s is None else round(pause_s, 3)})"
-            name, arguments = self._names[call], self._arguments(call)
+            *steps, last = self._transcript.exchanges[call]
+            yield from self._upload_steps(call, steps)
+            name, arguments = self._names[call], self._arguments(call, last.request)
             if call in concurrent:
                 pending = name
                 yield f"{name} = ThreadPoolExecutor().submit(send, {arguments})"
@@ -145,8 +151,18 @@ class _Writer:
                 parts = f'*xml({name}, "AccessKeyId"), *xml({name}, "SecretAccessKey")'
                 yield f"user = botocore.credentials.Credentials({parts})"
 
-    def _arguments(self, call: Call) -> str:
-        request = self._transcript.exchanges[call].request
+    def _upload_steps(self, call: Call, steps: Sequence[Exchange]) -> Iterator[str]:
+        """Write the requests that precede the completion of a multipart copy."""
+        for number, (request, response) in enumerate(steps):
+            name, text = f"{self._names[call]}_{number}", response.body.decode(errors="replace")
+            yield f"{name} = send({self._arguments(call, request)})"
+            if upload_id := quote(element(text, "UploadId"), safe=""):
+                expression = f'urllib.parse.quote(xml({name}, "UploadId")[0], safe="")'
+                self._expressions[upload_id] = expression
+            if etag := plain_etag(element(text, "ETag")):
+                self._expressions[etag] = f're.sub(r\'"|&.*?;\', "", xml({name}, "ETag")[0])'
+
+    def _arguments(self, call: Call, request: Request) -> str:
         site = self._trial.sites.regions.index(call.region)
         arguments = [str(site), repr(request.method), self._text(request.target)]
         if call.kind is Kind.WRITE:
@@ -163,7 +179,8 @@ class _Writer:
         arguments += [f"headers={{{', '.join(headers)}}}"] * bool(headers)
         arguments += [f"key={None if call.actor == ANONYMOUS else 'user'}"] * (call.actor != ROOT)
         arguments += [f"service={request.service!r}"] * (request.service != "s3")
-        arguments += ["retry=(403, 429, 503)"] * (call in self._transcript.polled)
+        unchanged = 403 if call.kind is Kind.PROBE else 200
+        arguments += [f"retry=({unchanged}, 429, 503)"] * (call in self._transcript.polled)
         return ", ".join(arguments)
 
     def _text(self, text: str) -> str:
@@ -181,7 +198,7 @@ class _Writer:
             yield f"return {' != '.join(map(result, breach.calls))}"
             return
         conditions = [
-            f"{result(call)} == {seen(*self._transcript.exchanges[call].response)!r}"
+            f"{result(call)} == {seen(*self._transcript.exchanges[call][-1].response)!r}"
             if call.kind in QUERIES
             else f"{self._names[call]}.status_code == {call.status}"
             for call in breach.calls

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Exchange(NamedTuple):
-    """The raw form of a call."""
+    """A request with its response."""
 
     request: Request
     response: Response
@@ -25,14 +25,15 @@ class Transcript(Client):
     """The client of one trial.
 
     Attributes:
+        exchanges: The raw forms of each call. Only a multipart upload has several.
         pauses_s: The deliberate pause before the call with each index. None stands for the time
             that replication needs.
-        polled: The calls that were repeated until they were no longer denied.
+        polled: The calls that were repeated until their response changed.
     """
 
     def __init__(self, sites: RealSites) -> None:
         super().__init__(cast("Sites", sites))  # A trial never cuts a link.
-        self.exchanges: dict[Call, Exchange] = {}
+        self.exchanges: dict[Call, list[Exchange]] = {}
         self.pauses_s: dict[int, float | None] = {}
         self.polled: set[Call] = set()
 
@@ -42,9 +43,11 @@ class Transcript(Client):
         return self.history.calls
 
     @override
-    async def send(self, call: Call, request: Request, *, further: Sequence[Call] = ()) -> Response:
-        response = await super().send(call, request, further=further)
-        self.exchanges[call] = Exchange(request, response)
+    async def resume(
+        self, call: Call, request: Request, *, further: Sequence[Call] = ()
+    ) -> Response:
+        response = await super().resume(call, request, further=further)
+        self.exchanges.setdefault(call, []).append(Exchange(request, response))
         return response
 
     def note_pause(self, duration_s: float | None) -> None:

@@ -34,6 +34,8 @@ from rucket_platform.histories.regions.workload.identity_requests import EXISTEN
 from rucket_platform.verify.guarantees.transcript import Transcript
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from rucket_platform.verify.guarantees.sites import RealSites
 
 _KEY: Final = f"{PRIVATE}report"
@@ -68,7 +70,6 @@ class Trial(ABC):
     guarantee: ClassVar[int]
     subject: ClassVar[str]
     permit: ClassVar[Permit | None] = None
-    needs_rucket: ClassVar[bool] = False
     needs_clocks: ClassVar[bool] = False
     is_versioned: ClassVar[bool] = False
     is_symmetric: ClassVar[bool] = False
@@ -136,6 +137,16 @@ class Trial(ABC):
     async def put_large(self, region: str, key: str = _KEY) -> Call:
         """Write an object that stays in transit for a moment, even between nearby sites."""
         return await self.bucket.put(region, key, {ACL: self.acl}, self.sites.bulk_size_bytes)
+
+    async def poll(self, is_over: Callable[[], Awaitable[bool]]) -> None:
+        """Repeat a query until its response changes, or the patience ends. Only the last counts."""
+        count, pause_s = len(self.transcript.calls), _POLL_S
+        deadline_s = self.sites.running_s() + self.patience_s
+        while not await is_over() and self.sites.running_s() < deadline_s:
+            self.transcript.forget_after(count)
+            await self.sites.sleep(pause_s)
+            pause_s = min(1.5 * pause_s, _POLL_S_MAX)
+        self.transcript.polled.add(self.last_call)
 
     @property
     def last_call(self) -> Call:
@@ -234,6 +245,32 @@ class ConcurrentWrites(Trial):
         return "" if has_versions else "a write got no version ID"
 
 
+class Rename(Trial):
+    """Looks for the new name in the other site as soon as the old name has gone there."""
+
+    guarantee, subject = 3, "a multipart copy that is followed by the deletion of its source"
+
+    @override
+    async def set_up(self) -> None:
+        await self.create_bucket()
+        await self.put_large(self.first)
+
+    @override
+    async def act(self) -> None:
+        async def is_gone() -> bool:
+            return not (await self.bucket.get(self.second, _KEY)).is_done
+
+        if (await self.bucket.copy_in_parts(self.first, "renamed", _KEY)).is_done:
+            await self.bucket.delete(self.first, _KEY)
+            await self.poll(is_gone)
+            await self.bucket.get(self.second, "renamed")
+
+    @override
+    def gap(self) -> str:
+        has_arrived = any(call.code == "NoSuchKey" for call in self.transcript.polled)
+        return "" if has_arrived else f"the deletion had no effect within {self.patience_s:.0f} s"
+
+
 class Tags(Trial):
     """Changes an attribute while the newest version is probably in transit."""
 
@@ -280,15 +317,22 @@ class Copy(Trial):
     """A copy of the replaced version would bring the old data back."""
 
     guarantee, subject = 4, "a copy onto the same key right after a write in another site"
+    target: ClassVar[str] = _KEY
 
     @override
     async def act(self) -> None:
         await self.put_large(self.first)
-        await self.bucket.copy_onto_itself(self.second, _KEY)
+        await self.bucket.copy(self.second, self.target, _KEY)
 
     @override
     async def inspect(self, region: str) -> None:
-        await self.bucket.get(region, _KEY)
+        await self.bucket.get(region, self.target)
+
+
+class CopyElsewhere(Copy):
+    """A rename that copies the replaced version would drop the newest data."""
+
+    subject, target = "a copy to another key right after a write in another site", "copy"
 
 
 class NewBucket(Trial):
@@ -452,15 +496,11 @@ class GrantAfterOverwrite(_PolicyTrial):
 
     async def _await_access(self) -> None:
         grant = self.last_call
-        count, pause_s = len(self.transcript.calls), _POLL_S
-        deadline_s = self.sites.running_s() + self.patience_s
-        while not await self.probe(self.second):
-            if grant.is_refused or self.sites.running_s() >= deadline_s:
-                break
-            self.transcript.forget_after(count)
-            await self.sites.sleep(pause_s)
-            pause_s = min(1.5 * pause_s, _POLL_S_MAX)
-        self.transcript.polled.add(self.last_call)
+
+        async def is_over() -> bool:
+            return await self.probe(self.second) or grant.is_refused
+
+        await self.poll(is_over)
 
     @override
     def gap(self) -> str:
@@ -495,15 +535,8 @@ class DeletionAfterHold(Trial):
 class ConditionalWrites(Trial):
     """Two sites try to create one key at the same time."""
 
-    guarantee, subject = 10, "simultaneous conditional writes to a Global bucket"
-    needs_rucket = True
-
-    @override
-    async def set_up(self) -> None:
-        home = self.sites.connections[self.first].s3_region
-        await self.create_bucket()
-        await bucket_settings.make_global(self.bucket, self.first, home)
-        await self.bucket.put(self.first, _KEY)
+    guarantee, subject = 10, "simultaneous conditional writes"
+    is_symmetric = True
 
     @override
     async def act(self) -> None:
@@ -520,8 +553,21 @@ class ConditionalWrites(Trial):
         return "" if has_winner else "both writes were refused"
 
 
+class LockHandover(ConditionalWrites):
+    """Releases a lock with a plain deletion, as Terraform does, and takes it in the other site."""
+
+    subject, is_symmetric = "a conditional write right after a deletion in another site", False
+
+    @override
+    async def act(self) -> None:
+        await self.bucket.put_if(self.second, "lock", None)
+        await self.bucket.delete(self.second, "lock")
+        await self.bucket.put_if(self.first, "lock", None)
+
+
 TRIALS: Final[tuple[type[Trial], ...]] = (
     *(OwnChanges, DeletionAfterWrite, WriteAfterWrite, WriteAfterDeletion, ConcurrentWrites),
-    *(Tags, Copy, Acl, Hold, NewBucket, FullBucket, Setting, PolicyRevocation, KeyRevocation),
-    *(ConcurrentSettings, GrantAfterOverwrite, DeletionAfterHold, ConditionalWrites),
+    *(Rename, Tags, Copy, CopyElsewhere, Acl, Hold),
+    *(NewBucket, FullBucket, Setting, PolicyRevocation, KeyRevocation, ConcurrentSettings),
+    *(GrantAfterOverwrite, DeletionAfterHold, ConditionalWrites, LockHandover),
 )

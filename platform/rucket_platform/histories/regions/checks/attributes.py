@@ -1,4 +1,4 @@
-"""Guarantee 4: a change to tags, an ACL or a lock applies to the newest version."""
+"""Guarantee 4: a copy, or a change to tags, an ACL or a lock, uses the newest version."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def check(evidence: Evidence) -> Iterator[Breach]:
     for key in evidence.keys.values():
         for call in (*key.of_kind(Kind.SET_ATTRIBUTE), *key.of_kind(Kind.COPY)):
             if call.kind is Kind.COPY or not call.version:
-                yield from _check_response(key, call)
+                yield from _check_response(evidence.source_of(call), call)
         for query in key.of_kind(Kind.READ_ATTRIBUTE):
             since_s = order.quiet_since_s(query)
             reads = [

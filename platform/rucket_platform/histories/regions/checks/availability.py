@@ -1,12 +1,26 @@
-"""Guarantees 1, 4 and 6: a request fails only if a guarantee allows that."""
+"""Guarantees 1, 4, 5 and 6: a request fails only if a guarantee allows that.
+
+While a region does not confirm, only these requests may get 503:
+
+- a withdrawal
+- any other change to a bucket or an identity that the absent region may have
+- a request that changes nothing, if its bucket or identity has an unconfirmed change
+- a request that the home region decides, if that region is absent
+"""
 
 from __future__ import annotations
 
-from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import LOCKS, OBJECT_LOCK, PLACEMENT, Kind
+from rucket_platform.histories.regions.calls import (
+    LOCKS,
+    OBJECT_LOCK,
+    PLACEMENT,
+    SETTING_CHANGES,
+    Effect,
+    Kind,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -15,8 +29,8 @@ if TYPE_CHECKING:
     from rucket_platform.histories.regions.calls import Call
     from rucket_platform.histories.regions.checks.evidence import Evidence
 
-_NEED_THE_VERSION = frozenset({Kind.SET_ATTRIBUTE, Kind.COPY, Kind.DELETE_VERSION})
-_ON_OBJECTS = _NEED_THE_VERSION | {
+_NEED_THE_VERSION: Final = frozenset({Kind.SET_ATTRIBUTE, Kind.COPY, Kind.DELETE_VERSION})
+_ON_OBJECTS: Final = _NEED_THE_VERSION | {
     *(Kind.WRITE, Kind.DELETE, Kind.READ, Kind.READ_ATTRIBUTE, Kind.PROBE, Kind.LIST_VERSIONS)
 }
 
@@ -26,30 +40,61 @@ def check(evidence: Evidence) -> Iterator[Breach]:
     for call in evidence.history.calls:
         if call.is_done or (call.is_refused and call.code in call.refusals):
             continue
-        if call.status == HTTPStatus.SERVICE_UNAVAILABLE and _may_wait(evidence, call):
+        if (call.is_unavailable or not call.status) and not evidence.order.is_served(call):
             continue
         if call.kind is Kind.RESTORE:
             yield Rule.NOT_RESTORED.broken_by(call)
-        else:
-            rule = Rule.OBJECT_UNAVAILABLE if call.kind in _ON_OBJECTS else Rule.CHANGE_UNAVAILABLE
-            yield rule.broken_by(call)
+        elif call.kind in _ON_OBJECTS:
+            if not (call.is_unavailable and _object_may_wait(evidence, call)):
+                yield Rule.OBJECT_UNAVAILABLE.broken_by(call)
+        elif not (call.is_unavailable and _change_may_wait(evidence, call)):
+            yield Rule.CHANGE_UNAVAILABLE.broken_by(call)
 
 
-def _may_wait(evidence: Evidence, call: Call) -> bool:
-    if _needs_other_regions(evidence, call) and not evidence.order.is_healthy(call):
+def _change_may_wait(evidence: Evidence, call: Call) -> bool:
+    order = evidence.order
+    if call.kind not in SETTING_CHANGES or call.effect is Effect.LOCAL:
+        return False
+    if call.kind is Kind.DELETE_BUCKET and _may_be_in_transit(evidence, call, ""):
         return True
+    if not (absent := order.doubtful_peers(call)):
+        return False
+    if call.effect is Effect.CREATION or evidence.setting(call.subject, call.item).repeats(call):
+        return _may_have_unconfirmed_change(evidence, call, absent)
+    creations = order.creations(call)
+    is_new = creations and not any(
+        order.may_have_arrived(it, region, call.ended_s) for it in creations for region in absent
+    )
+    return not is_new or call.effect is Effect.WITHDRAWAL or call.kind is Kind.DELETE_BUCKET
+
+
+def _may_have_unconfirmed_change(evidence: Evidence, call: Call, absent: list[str]) -> bool:
+    order, names = evidence.order, evidence.names_of(call)
+    return any(
+        change is not call
+        and not names.isdisjoint(evidence.names_of(change))
+        and order.may_take_effect(change)
+        and order.may_have_seen(call, change)
+        and not all(order.has_arrived(change, region, call.started_s) for region in absent)
+        for change in evidence.history.of_kind(*SETTING_CHANGES)
+    )
+
+
+def _object_may_wait(evidence: Evidence, call: Call) -> bool:
+    order = evidence.order
+    if _has(evidence, call, PLACEMENT) and order.doubtful_peers(call):
+        return True  # A ``Global`` bucket needs a majority.
+    is_forwarded = _is_decided_at_home(evidence, call)
+    if is_forwarded and _may_lack_home(evidence, call):
+        return True
+    if call.action == "DeleteObjects":
+        return is_forwarded and _may_be_in_transit(evidence, call, "")
+    needs_version = is_forwarded or call.kind in _NEED_THE_VERSION
+    return needs_version and _may_be_in_transit(evidence, call, call.source or call.item)
+
+
+def _is_decided_at_home(evidence: Evidence, call: Call) -> bool:
     if call.expected is not None:
-        return _may_be_moving(evidence, call)
-    if call.kind is Kind.DELETE_BUCKET:
-        return _may_be_in_transit(evidence, call, "")
-    is_forwarded = call.action == "DeleteObjects" and _has(evidence, call, OBJECT_LOCK)
-    if is_forwarded or call.kind in _NEED_THE_VERSION:
-        return _may_be_in_transit(evidence, call, "" if is_forwarded else call.item)
-    return False
-
-
-def _needs_other_regions(evidence: Evidence, call: Call) -> bool:
-    if _has(evidence, call, PLACEMENT):
         return True
     concerns_lock = (
         call.kind is Kind.DELETE_VERSION
@@ -59,13 +104,21 @@ def _needs_other_regions(evidence: Evidence, call: Call) -> bool:
     return concerns_lock and _has(evidence, call, OBJECT_LOCK)
 
 
-def _may_be_moving(evidence: Evidence, call: Call) -> bool:
-    """Whether the home region may be changing, so that no region can decide a condition."""
-    order = evidence.order
-    return any(
-        move.started_s <= call.ended_s and call.started_s <= order.end_s(move)
-        for move in evidence.setting(call.subject, PLACEMENT).writes[1:]
+def _may_lack_home(evidence: Evidence, call: Call) -> bool:
+    """Whether the home region may be absent or changing. A bucket starts where it was created."""
+    order, schedule = evidence.order, evidence.schedule
+    moves = evidence.setting(call.subject, PLACEMENT).writes[1:]
+    if any(it.started_s <= call.ended_s and call.started_s <= order.end_s(it) for it in moves):
+        return True
+    homes = {it.region for it in order.creations(call)} | {it.value for it in moves}
+    if not homes or any(it.started_s <= call.ended_s for it in schedule.absences):
+        homes = set(schedule.regions)  # A declaration moves the homes.
+    # Nobody can tell whether the home region has decided a request that its crash interrupted.
+    is_interrupted = any(
+        it.region in homes and call.started_s <= it.started_s <= call.ended_s
+        for it in schedule.downtimes
     )
+    return is_interrupted or not homes.isdisjoint(order.doubtful_peers(call))
 
 
 def _has(evidence: Evidence, call: Call, setting: str) -> bool:
@@ -77,16 +130,14 @@ def _has(evidence: Evidence, call: Call, setting: str) -> bool:
 def _may_be_in_transit(evidence: Evidence, call: Call, key: str) -> bool:
     """Whether a version of a key, or of any key in the bucket, may be on its way to a region."""
     order = evidence.order
-    is_forwarded = _needs_other_regions(evidence, call)
+    is_forwarded = _is_decided_at_home(evidence, call) or _has(evidence, call, PLACEMENT)
+    regions = evidence.schedule.regions if is_forwarded else (call.region,)
     return any(
         write.subject == call.subject
         and key in {"", write.item}
         and write is not call
         and not write.is_refused
         and order.may_have_seen(call, write)
-        and (
-            not order.saw(call, write)
-            or (is_forwarded and evidence.schedule.next_settled_s(write.ended_s) > call.started_s)
-        )
+        and not all(order.has_arrived(write, region, call.started_s) for region in regions)
         for write in evidence.history.of_kind(Kind.WRITE, Kind.COPY, Kind.DELETE)
     )

@@ -9,10 +9,12 @@ from rucket_platform.histories.regions.checks import (
     attributes,
     availability,
     conditions,
+    confirmation,
     conflicts,
     namesakes,
     objects,
     permissions,
+    renames,
     settings,
     survival,
 )
@@ -25,7 +27,9 @@ if TYPE_CHECKING:
 
 _CHECKS = (
     availability.check,
+    confirmation.check,
     objects.check,
+    renames.check,
     attributes.check,
     survival.check,
     conditions.check,

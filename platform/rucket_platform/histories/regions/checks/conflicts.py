@@ -63,11 +63,12 @@ def _resolution(order: Order, setting: SettingModel, listing: Call) -> list[Call
     The list is empty if the setting never had a conflict.
     """
     calls = [call for call in setting.calls if call.started_s < listing.started_s]
-    for index in reversed(range(len(calls))):
-        call = calls[index]
-        earlier = [it for it in calls[:index] if not (it.is_refused and order.is_healthy(it))]
-        if not all(order.saw(call, it) for it in earlier):
-            return None
-        if call.is_done and order.is_healthy(call):
-            return [call] if index else []
-    return []
+    if not calls:
+        return []
+    *earlier, last = calls
+    earlier = [it for it in earlier if not (it.is_refused and order.is_healthy(it))]
+    if last.is_refused and order.is_healthy(last) and all(order.saw(last, it) for it in earlier):
+        return _resolution(order, setting, last)
+    if last.is_done and order.is_healthy(last) and all(order.saw(last, it) for it in earlier):
+        return [last] if earlier else []
+    return None

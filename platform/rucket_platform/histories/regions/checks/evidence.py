@@ -79,6 +79,15 @@ class Evidence:
         """Returns the model of a setting, even if no request has changed that setting."""
         return self.settings.get((subject, item)) or SettingModel([], self.order)
 
+    def source_of(self, call: Call) -> KeyModel:
+        """Returns the model of the key that a request reads. Only a copy can read another key."""
+        return self.keys.get((call.subject, call.source or call.item)) or KeyModel([], self.order)
+
+    def names_of(self, change: Call) -> set[str]:
+        """Returns the buckets and identities that a change concerns."""
+        aliases = self.history.aliases.get((change.subject, change.item), ())
+        return {change.subject, change.parent, *aliases} - {""}
+
     def concerns(self, entry: Entry, subject: str, item: str) -> bool:
         """Whether a listed conflict may be about a setting. Stores name settings differently."""
         names = (subject, *self.history.aliases.get((subject, item), ()))

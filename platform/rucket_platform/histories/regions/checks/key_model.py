@@ -22,6 +22,7 @@ class KeyModel:
     Attributes:
         changes: The writes and deletions that may have taken effect, starting with `INITIAL`.
         reads: The successful reads.
+        misses: The reads that found no object.
     """
 
     def __init__(self, calls: Sequence[Call], order: Order) -> None:
@@ -29,6 +30,7 @@ class KeyModel:
         self._order = order
         self.changes = [INITIAL, *(it for it in calls if it.kind in _CHANGES and not it.is_refused)]
         self.reads = [it for it in calls if it.kind in {Kind.READ, Kind.PROBE} and it.found]
+        self.misses = [it for it in self.of_kind(Kind.READ) if it.code == "NoSuchKey"]
 
     def of_kind(self, kind: Kind) -> list[Call]:
         """Returns the calls of one kind."""
@@ -92,7 +94,19 @@ class KeyModel:
         if earlier is later or later is INITIAL:
             return False
         is_replaced = later.expected == earlier.value != ABSENT
-        return is_replaced or self._order.precedes(earlier, later) or self._was_read(earlier, later)
+        # The home region fetches the key from the other regions before it decides a condition.
+        was_fetched = (
+            later.expected is not None
+            and earlier.is_done
+            and earlier.ended_s <= later.started_s
+            and self._order.is_healthy(later)
+        )
+        return (
+            is_replaced
+            or was_fetched
+            or self._order.precedes(earlier, later)
+            or self._was_read(earlier, later)
+        )
 
     def _is_known(self, change: Call, call: Call, asks_peers: bool) -> bool:  # noqa: FBT001
         """Whether a change has certainly taken effect, and a call has to take it into account."""

@@ -25,11 +25,13 @@ class NameModel:
         self.order = order
 
     def of_kind(self, kind: Kind, owner: str | None = None) -> list[Call]:
-        """Returns the calls of a kind that were not refused."""
+        """Returns the calls of a kind that may have taken effect."""
         return [
             call
             for call in self.calls
-            if call.kind is kind and not call.is_refused and owner in {None, call.actor}
+            if call.kind is kind
+            and self.order.may_take_effect(call)
+            and owner in {None, call.actor}
         ]
 
     def settings(self, item: str, owner: str) -> list[Call]:
@@ -95,7 +97,7 @@ class NameModel:
         )
 
     def _was_considered(self, change: Call, deletion: Call) -> bool:
-        """DeleteBucket takes the earlier changes in all reachable regions into account."""
+        """DeleteBucket takes the earlier changes into account, unless their region is away."""
         is_earlier = change.is_done and change.ended_s <= deletion.started_s
-        is_at_peer = is_earlier and self.order.reaches(deletion, change.region)
+        is_at_peer = is_earlier and not self.order.possible_absences(deletion, change.region)
         return is_at_peer or self.order.saw(deletion, change)

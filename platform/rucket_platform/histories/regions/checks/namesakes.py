@@ -91,7 +91,7 @@ def _check_bucket_deletions(model: NameModel, write: Call) -> Iterator[Breach]:
             write.is_done
             and deletion.is_done
             and write.ended_s <= deletion.started_s
-            and model.order.reaches(deletion, write.region)
+            and not model.order.possible_absences(deletion, write.region)
             and model.is_same_bucket(write, deletion)
             and not model.deletions(write, deletion.ended_s)
             and not _may_expire(model, write, write.started_s, deletion.ended_s)

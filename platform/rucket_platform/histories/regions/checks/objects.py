@@ -19,10 +19,9 @@ if TYPE_CHECKING:
 def check(evidence: Evidence) -> Iterator[Breach]:
     """Checks every read of an object."""
     for key in evidence.keys.values():
-        misses = [call for call in key.of_kind(Kind.READ) if call.code == "NoSuchKey"]
-        for read in (*key.reads, *misses):
+        for read in (*key.reads, *key.misses):
             if any(change.value == read.found for change in key.current(read)):
-                yield from _check_data(key, read)
+                yield from _check_data(evidence, key, read)
                 continue
             is_settled = evidence.order.quiet_since_s(read) is not None
             rule = Rule.OUTDATED_OBJECT if is_settled else Rule.STALE_READ
@@ -31,21 +30,22 @@ def check(evidence: Evidence) -> Iterator[Breach]:
             yield rule.broken_by(*sources, *filter(None, successors), read)
 
 
-def _check_data(key: KeyModel, read: Call) -> Iterator[Breach]:
+def _check_data(evidence: Evidence, key: KeyModel, read: Call) -> Iterator[Breach]:
     if not read.found:
         return
     (write,) = key.writes_of(read.found)
     if write.kind is Kind.WRITE and read.body != write.value:
         yield Rule.WRONG_DATA.broken_by(write, read)
-    elif write.kind is Kind.COPY and not _may_have_data(key, write, read.body, set()):
-        sources = key.current(write, asks_peers=True)
-        yield Rule.NEWEST_IGNORED.broken_by(*key.writes_of(read.body), *sources, write, read)
+    elif write.kind is Kind.COPY and not _may_have_data(evidence, write, read.body, set()):
+        source = evidence.source_of(write)
+        newest = source.current(write, asks_peers=True)
+        yield Rule.NEWEST_IGNORED.broken_by(*source.writes_of(read.body), *newest, write, read)
 
 
-def _may_have_data(key: KeyModel, write: Call, body: str, visited: set[Call]) -> bool:
+def _may_have_data(evidence: Evidence, write: Call, body: str, visited: set[Call]) -> bool:
     """Whether a write may have some data. A copy has the data of the newest version."""
     if write.kind is not Kind.COPY:
         return write.value == body
     visited.add(write)
-    sources = [it for it in key.current(write, asks_peers=True) if it not in visited]
-    return any(_may_have_data(key, source, body, visited) for source in sources)
+    newest = evidence.source_of(write).current(write, asks_peers=True)
+    return any(_may_have_data(evidence, it, body, visited) for it in newest if it not in visited)

@@ -21,7 +21,7 @@ def check(evidence: Evidence) -> Iterator[Breach]:
     """Checks every request that tried a permission."""
     for probes in evidence.history.by_item(Kind.PROBE).values():
         for probe in probes:
-            if probe.status == HTTPStatus.FORBIDDEN:
+            if probe.status == HTTPStatus.FORBIDDEN or probe.code == "InvalidToken":
                 yield from _check_denial(evidence, probe)
             elif probe.is_done:
                 for requirement in probe.requires:

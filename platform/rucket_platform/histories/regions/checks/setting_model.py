@@ -6,6 +6,7 @@ it had not seen, a region may show either value, and a request must pass both.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.regions.order import INITIAL
@@ -29,7 +30,7 @@ class SettingModel:
     def __init__(self, calls: Sequence[Call], order: Order) -> None:
         self.calls = calls
         self._order = order
-        self.writes = [INITIAL, *(call for call in calls if not call.is_refused)]
+        self.writes = [INITIAL, *(call for call in calls if order.may_take_effect(call))]
         self.changes: set[Call] = set()
         self.repetitions: set[Call] = set()
         for write in self.writes[1:]:
@@ -47,6 +48,15 @@ class SettingModel:
             lambda later, earlier: later in self.changes or self._order.saw(later, earlier),
         )
 
+    def shown_without(self, change: Call, region: str) -> list[Call]:
+        """Returns the writes whose value a region may show if a change has not reached it."""
+        others = [write for write in self.writes if write is not change]
+        return self._current(others, replace(change, region=region, started_s=change.ended_s))
+
+    def repeats(self, call: Call) -> bool:
+        """Whether a request asks for the value that its region certainly showed."""
+        return call in self.calls and {it.value for it in self.shown(call)} == {call.value}
+
     def latest(self, call: Call) -> list[Call]:
         """Returns the writes that may be the last request that a call has to pass."""
         return self._current(self.writes, call)
@@ -55,17 +65,9 @@ class SettingModel:
         """Like `latest`, but leaves out the repetitions that had not seen some other value."""
         return self._current([it for it in self.writes if not self._is_blind(it)], call)
 
-    def successors(self, write: Call, call: Call) -> list[Call]:
-        """Returns the acknowledged writes that follow a write and had arrived before a call."""
-        return [
-            later
-            for later in self.writes
-            if later.is_done and self._order.precedes(write, later) and self._order.saw(call, later)
-        ]
-
     def _is_blind(self, write: Call) -> bool:
         return write in self.repetitions and any(
-            other.is_done
+            self._order.took_effect(other)
             and other.value != write.value
             and other.started_s < write.ended_s
             and not self._order.may_have_seen(write, other)
@@ -79,7 +81,7 @@ class SettingModel:
         replaces: Callable[[Call, Call], bool] = lambda _later, _earlier: True,
     ) -> list[Call]:
         order = self._order
-        arrived = [it for it in writes if it.is_done and order.saw(call, it)]
+        arrived = [it for it in writes if order.took_effect(it) and order.saw(call, it)]
         return [
             write
             for write in writes

@@ -11,7 +11,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket_platform.histories.regions.breach import Breach
+    from rucket_platform.histories.regions.calls import Call
     from rucket_platform.histories.regions.checks.evidence import Evidence
+    from rucket_platform.histories.regions.checks.setting_model import SettingModel
 
 
 def check(evidence: Evidence) -> Iterator[Breach]:
@@ -21,12 +23,23 @@ def check(evidence: Evidence) -> Iterator[Breach]:
             is_read = call.kind is Kind.GET and (call.is_done or call.code in call.refusals)
             is_missing = call.code == "NoSuchEntity" and call.value == ABSENT
             if is_read or is_missing:
-                shown = evidence.setting(*name).shown(call)
-                if all(write.value != call.found for write in shown):
-                    yield Rule.SETTING_OUTDATED.broken_by(*shown, call)
+                yield from _check_value(evidence.setting(*name), call)
     for (bucket, _), writes in evidence.history.by_item(Kind.WRITE).items():
         for write in writes:
             if write.is_done and not write.version:
                 shown = evidence.setting(bucket, VERSIONING).shown(write)
                 if all(switch.value == ENABLED for switch in shown):
                     yield Rule.SETTING_OUTDATED.broken_by(*shown, write, detail="no version ID")
+
+
+def _check_value(setting: SettingModel, call: Call) -> Iterator[Breach]:
+    shown = setting.shown(call)
+    if all(write.value != call.found for write in shown):
+        refused = [
+            it
+            for it in setting.calls
+            if it.is_unavailable and it not in setting.writes and it.value == call.found
+            if it.started_s <= call.ended_s
+        ]
+        rule = Rule.REFUSED_CHANGE_APPLIED if refused else Rule.SETTING_OUTDATED
+        yield rule.broken_by(*shown, *refused[-1:], call)

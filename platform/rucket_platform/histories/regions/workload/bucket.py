@@ -6,6 +6,7 @@ import random
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
 
 from rucket_platform.histories.regions.calls import (
     ABSENT,
@@ -44,7 +45,7 @@ _RETENTION: Final = (
     "<Retention><Mode>GOVERNANCE</Mode>"
     "<RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>"
 )
-_DENIED: Final = ("AccessDenied", "InvalidAccessKeyId")
+_DENIED: Final = ("AccessDenied", "InvalidAccessKeyId", "InvalidToken")
 _CONDITION_FAILED: Final = ("PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey")
 
 
@@ -87,26 +88,55 @@ class Bucket:
 
     async def _upload(self, call: Call, headers: dict[str, str], size_bytes: int) -> Call:
         call.value = headers[WRITE_HEADER] = self.client.new_value()
-        padding = random.Random(call.value).randbytes(size_bytes)
-        request = s3("PUT", self._path(call.item), f"{call.value}\n".encode() + padding, headers)
+        request = s3("PUT", self._path(call.item), _data(call.value, size_bytes), headers)
         response = await self.client.send(call, request)
         call.etag, call.version = plain_etag(response.headers.get("etag", "")), _version(response)
         return call
 
-    async def copy_onto_itself(self, region: str, key: str) -> Call:
-        """Replaces the metadata of an object, and resets its attributes."""
-        call = self.call(Kind.COPY, "CopyObject", region, key, "NoSuchKey")
+    async def put_in_parts(self, region: str, key: str, size_bytes: int = 0) -> Call:
+        """Writes an object with a multipart upload of one part."""
+        call = self.call(Kind.WRITE, "MultipartUpload", region, key)
         call.value = self.client.new_value()
+        return await self._upload_in_parts(call, _data(call.value, size_bytes), {})
+
+    async def copy(self, region: str, key: str, source: str = "") -> Call:
+        """Copies an object with new metadata and no attributes, by default onto its own key."""
+        call = self._copy_call("CopyObject", region, key, source)
         headers = {
             WRITE_HEADER: call.value,
-            "x-amz-copy-source": self._path(key),
+            "x-amz-copy-source": self._path(source or key),
             "x-amz-metadata-directive": "REPLACE",
             "x-amz-tagging-directive": "REPLACE",
         }
         response = await self.client.send(call, s3("PUT", self._path(key), headers=headers))
-        call.etag = plain_etag(element(response.body.decode(), "ETag"))
-        call.version = _version(response)
+        return _note_result(call, response)
+
+    async def copy_in_parts(self, region: str, key: str, source: str) -> Call:
+        """Copies an object with a multipart upload of one part."""
+        call = self._copy_call("MultipartCopy", region, key, source)
+        return await self._upload_in_parts(call, b"", {"x-amz-copy-source": self._path(source)})
+
+    def _copy_call(self, action: str, region: str, key: str, source: str) -> Call:
+        call = self.call(Kind.COPY, action, region, key, "NoSuchKey")
+        call.value, call.source = self.client.new_value(), "" if source == key else source
         return call
+
+    async def _upload_in_parts(self, call: Call, data: bytes, headers: Mapping[str, str]) -> Call:
+        """Records all requests of an upload as one call, which ends at the first failure."""
+        client, path = self.client, self._path(call.item)
+        request = s3("POST", f"{path}?uploads=", headers={WRITE_HEADER: call.value})
+        upload_id = element((await client.send(call, request)).body.decode(), "UploadId")
+        if not upload_id:
+            return call
+        query = f"uploadId={quote(upload_id, safe='')}"
+        part = await client.resume(call, s3("PUT", f"{path}?partNumber=1&{query}", data, headers))
+        if not call.is_done:
+            await client.sites.send(call.region, s3("DELETE", f"{path}?{query}"), client.sites.root)
+            return call
+        etag = plain_etag(element(part.body.decode(), "ETag") or part.headers.get("etag", ""))
+        parts = f'<Part><PartNumber>1</PartNumber><ETag>"{etag}"</ETag></Part>'
+        body = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
+        return _note_result(call, await client.resume(call, s3("POST", f"{path}?{query}", body)))
 
     async def delete(self, region: str, key: str) -> Call:
         """Deletes an object without naming a version."""
@@ -167,15 +197,15 @@ class Bucket:
         return call
 
     async def get_attribute(self, region: str, key: str, attribute: str) -> None:
-        """Reads the tags or a lock of an object that exists, or tries its ACL."""
+        """Reads the tags or a lock of an object, or tries its ACL."""
         path = self._path(key)
         if attribute == TAGS:
-            call = self.call(Kind.READ_ATTRIBUTE, "GetObjectTagging", region, key)
+            call = self.call(Kind.READ_ATTRIBUTE, "GetObjectTagging", region, key, *_MISSING)
             response = await self.client.send(call, s3("GET", f"{path}?tagging="))
             call.found = element(response.body.decode(), "Value")
         elif attribute in LOCKS:
-            call = self.call(Kind.READ_ATTRIBUTE, "HeadObject", region, key)
-            response = await self.client.send(call, s3("HEAD", path))
+            call = self.call(Kind.READ_ATTRIBUTE, "GetObject", region, key, *_MISSING)
+            response = await self.client.send(call, s3("GET", path))
             name = "x-amz-object-lock-" + ("legal-hold" if attribute == HOLD else "mode")
             call.found = ON if response.headers.get(name) in {"ON", "GOVERNANCE"} else ABSENT
         else:
@@ -225,6 +255,16 @@ def _attribute_headers(attributes: Mapping[str, str]) -> dict[str, str]:
         ACL: ("x-amz-acl", "public-read"),
     }
     return dict(headers[name] for name, value in attributes.items() if value)
+
+
+def _data(value: str, size_bytes: int) -> bytes:
+    return f"{value}\n".encode() + random.Random(value).randbytes(size_bytes)
+
+
+def _note_result(call: Call, response: Response) -> Call:
+    call.etag = plain_etag(element(response.body.decode(), "ETag"))
+    call.version = _version(response)
+    return call
 
 
 def _version(response: Response) -> str:

@@ -19,6 +19,7 @@ from rucket_platform.histories.regions.calls import (
     PUBLIC,
     TAGS,
     VERSIONING,
+    Effect,
     Kind,
 )
 from rucket_platform.histories.regions.workload.documents import (
@@ -87,6 +88,8 @@ async def store(bucket: Bucket, region: str, item: str, value: str, *refusals: s
         request = s3("DELETE", target)
     call = bucket.call(Kind.SET, request.method.title() + name, region, item, *refusals)
     call.value = value
+    if (item, value) == (BLOCK, FULL):
+        call.effect = Effect.WITHDRAWAL
     await bucket.client.send(call, request)
     return call
 

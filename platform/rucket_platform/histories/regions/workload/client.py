@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 _NO_RESPONSE: Final = Response(0, {}, b"")
 _ERROR_CODE: Final = re.compile(rb'<Code>(\w+)</Code>|"[Cc]ode": ?"(\w+)"')
+_ERROR_MESSAGE: Final = re.compile(rb'<Message>(.*?)</Message>|"[Mm]essage": ?"((?:[^"\\]|\\.)*)"')
 _TRANSIENT_CODES: Final = frozenset({"ServiceUnavailable", "SlowDown"})
 
 
@@ -28,10 +29,12 @@ class Client:
 
     Attributes:
         credentials: The key of each actor.
+        regions: The regions that have clients at the moment.
     """
 
     def __init__(self, sites: Sites) -> None:
         self.sites = sites
+        self.regions = sites.regions
         self.history = RegionHistory()
         self.credentials: dict[str, Credentials | None] = {ROOT: sites.root, ANONYMOUS: None}
         self._write_count = 0
@@ -52,11 +55,20 @@ class Client:
         started_s = self.sites.now_s()
         for each in calls:
             each.started_s = started_s
+        return await self.resume(call, request, further=further)
+
+    async def resume(
+        self, call: Call, request: Request, *, further: Sequence[Call] = ()
+    ) -> Response:
+        """Sends the next request of a call that needs several, such as a multipart upload."""
         response = await self.sites.send(call.region, request, self.credentials[call.actor])
         response = response or _NO_RESPONSE
         ended_s, (status, code) = self.sites.now_s(), _outcome(request, response)
-        for each in calls:
+        is_unavailable = status == HTTPStatus.SERVICE_UNAVAILABLE
+        match = _ERROR_MESSAGE.search(response.body) if is_unavailable else None
+        for each in (call, *further):
             each.ended_s, each.status, each.code = ended_s, status, code
+            each.message = (match[1] or match[2] or b"").decode(errors="replace") if match else ""
         return response
 
     async def require(self, call: Call, request: Request) -> Response:

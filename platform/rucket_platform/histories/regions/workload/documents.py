@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlencode
 
@@ -32,6 +33,11 @@ def iam(action: str, parameters: Mapping[str, str]) -> Request:
     """Returns an IAM request."""
     body = urlencode({"Action": action, "Version": "2010-05-08", **parameters}).encode()
     return Request("POST", "/", body, {"content-type": "application/x-www-form-urlencoded"}, "iam")
+
+
+def sts(action: str, parameters: Mapping[str, str]) -> Request:
+    """Returns an STS request."""
+    return replace(iam(action, {"Version": "2011-06-15", **parameters}), service="sts")
 
 
 def minio(operation: str, parameters: Mapping[str, str], body: str = "") -> Request:

@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket_platform.histories.regions.calls import ABSENT, ON, Call, Kind
+from rucket_platform.histories.regions.calls import ABSENT, ON, Call, Effect, Kind
 from rucket_platform.histories.regions.workload.documents import (
     element,
     iam,
@@ -62,9 +62,16 @@ class Identity:
         """Returns the narrow or the wide policy for the prefix of a setting."""
         return policy(value, reading(self.bucket, f"{item}/" + NARROW * (value == NARROW)))
 
-    async def create_key(self, region: str, user: str, actor: str) -> str | None:
-        """Creates a key with which an actor then signs, and returns its ID."""
-        call = Call(Kind.SET, "CreateAccessKey", region, user, EXISTENCE, ON)
+    async def create_key(
+        self, region: str, user: str, actor: str, *, is_further: bool = False
+    ) -> str | None:
+        """Creates a key with which an actor then signs, and returns its ID.
+
+        Args:
+            is_further: Whether the user has a key already. The first key is a grant.
+        """
+        call = Call(Kind.SET, "CreateAccessKey", region, user, EXISTENCE, ON, parent=user)
+        call.effect = Effect.CREATION if is_further else Effect.ORDINARY
         response = await self.client.send(call, iam(call.action, {"UserName": user}))
         if not call.is_done:
             return None
@@ -75,22 +82,24 @@ class Identity:
 
     async def delete_key(self, region: str, user: str, key_id: str) -> Call:
         """Deletes a key."""
-        call = Call(
-            Kind.SET, "DeleteAccessKey", region, key_id, EXISTENCE, refusals=("NoSuchEntity",)
-        )
+        call = Call(Kind.SET, "DeleteAccessKey", region, key_id, EXISTENCE, parent=user)
+        call.effect, call.refusals = Effect.WITHDRAWAL, ("NoSuchEntity",)
         await self.client.send(call, iam(call.action, {"UserName": user, "AccessKeyId": key_id}))
         return call
 
     async def store(
         self, region: str, subject: str, item: str, value: str, *, prefers_minio: bool
-    ) -> None:
+    ) -> Call:
         """Stores a setting through the preferred API, if that API has an operation for it."""
         found = self._minio_request(item, value), self._iam_request(subject, item, value)
         action, request = next(filter(None, found if prefers_minio else reversed(found)))
         may_be_missing = value == ABSENT and item in {INLINE, ATTACHMENT, MEMBERSHIP}
         refusals = ("NoSuchEntity",) * may_be_missing
         call = Call(Kind.SET, action, region, subject, item, value, refusals=refusals)
+        if item in {USER_STATUS, KEY_STATUS} and value == OFF:
+            call.effect = Effect.WITHDRAWAL
         await self.client.send(call, request)
+        return call
 
     def _iam_request(self, subject: str, item: str, value: str) -> tuple[str, Request] | None:
         if item == INLINE:

@@ -31,6 +31,7 @@ from rucket_platform.histories.regions.workload.permission_story import (
 if TYPE_CHECKING:
     import random
 
+    from rucket_platform.histories.regions.calls import Call
     from rucket_platform.histories.regions.workload.client import Client
 
 _GUEST_KEY: Final = "guest/report"
@@ -47,7 +48,7 @@ class IdentityStory(PermissionStory):
         self._identity = Identity(client, name)
         self._guest = f"{name}-guest"
         self._guest_permission: Permission | None = None
-        self._guest_has_key = False
+        self._guest_has_key = self._may_have_unknown_key = False
         self._may_create_key = True
         self._gate: Requirement
 
@@ -69,6 +70,8 @@ class IdentityStory(PermissionStory):
             await add()
         await self.put_objects()
         await self.bucket.put(self.region, _GUEST_KEY)
+        if self.chance(0.5):
+            await self._create_guest_key(self.region)
         for setting, values in self.values.items():
             if setting[1] == DOCUMENT or (OFF not in values and self.chance(0.5)):
                 await self.change(self.region, setting, self.random.choice(values))
@@ -125,35 +128,42 @@ class IdentityStory(PermissionStory):
         return super().owns(subject) or subject == self._gate.subject
 
     @override
-    async def store(self, region: str, setting: Setting, value: str) -> None:
-        await self._identity.store(region, *setting, value, prefers_minio=self.chance(0.5))
+    async def store(self, region: str, setting: Setting, value: str) -> Call:
+        return await self._identity.store(region, *setting, value, prefers_minio=self.chance(0.5))
 
     @override
     async def step(self) -> None:
         if self._guest_has_key and self.chance(0.4):
             await self._delete_guest_key()
-        elif self._may_create_key and self.chance(0.2):
-            await self._create_guest_key()
+        elif self._may_create_key and not self._may_have_unknown_key and self.chance(0.3):
+            if self.chance(0.5):
+                await self.remove_data(_GUEST_KEY)
+            await self._create_guest_key(await self.move_on())
+            if self._guest_has_key and self._guest_permission is not None:
+                await self.try_everywhere(self._guest_permission)
         await super().step()
 
-    async def _create_guest_key(self) -> None:
+    async def _create_guest_key(self, region: str) -> None:
         """The first key of a user is a grant."""
         self._may_create_key = False
-        if self.chance(0.5):
-            await self.remove_data(_GUEST_KEY)
-        key_id = await self._identity.create_key(await self.move_on(), self._guest, self._guest)
+        key_id = await self._identity.create_key(region, self._guest, self._guest)
+        self._may_have_unknown_key = key_id is None
         if key_id is not None:
             exists = Requirement(key_id, EXISTENCE, frozenset({ON}))
             self._guest_permission = Permission(self._guest, _GUEST_KEY, (exists,))
             self._guest_has_key = True
-            await self.try_everywhere(self._guest_permission)
 
     async def _delete_guest_key(self) -> None:
         assert self._guest_permission is not None, "the guest has a key"
         key_id = self._guest_permission.requires[0].subject
-        call = await self._identity.delete_key(await self.move_on(), self._guest, key_id)
-        self._guest_has_key = not call.is_done
-        await self.probe(self.random.choice(self.regions), self._guest_permission)
+        region = await self.move_on()
+        call = await self._identity.delete_key(region, self._guest, key_id)
+        if call.is_unavailable:
+            await self.probe(region, self._guest_permission)
+            call = await self._identity.delete_key(region, self._guest, key_id)
+        self._guest_has_key = call.is_unknown
+        for each in self.regions:
+            await self.probe(each, self._guest_permission)
 
     @override
     async def inspect(self, region: str) -> None:

@@ -92,7 +92,7 @@ class NamesakeStory(Story):
         self._turn += self.chance(0.25)
         region = await self.move_on()
         # Each region has its usual owner, so that two owners often create the same name.
-        usual = self.owners[self.regions.index(region) % len(self.owners)]
+        usual = self.owners[self.client.sites.regions.index(region) % len(self.owners)]
         bucket = self._bucket(name, self.random.choice((usual, usual, *self.owners)))
         if self.chance(0.4):
             await self._remove(bucket, region)

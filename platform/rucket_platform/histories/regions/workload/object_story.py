@@ -87,6 +87,7 @@ class ObjectStory(Story):
     async def _change(self, region: str, key: str) -> None:
         versions, is_locked = self._versions[key], OBJECT_LOCK in self._enabled
         choices = ["put", "delete", "delete", "delete many", "copy", TAGS, ACL, ACL]
+        choices += ["multipart upload", "copy elsewhere", "multipart copy"]
         choices += ["delete version"] * 2 * bool(versions) + [HOLD, HOLD, RETENTION] * 2 * is_locked
         match self.random.choice(choices):
             case "put":
@@ -94,15 +95,25 @@ class ObjectStory(Story):
             case "delete":
                 self._note(await self.bucket.delete(region, key))
             case "delete many":
-                other = self.random.choice(self._keys)
-                self._changed.setdefault(other, set())
-                await self.bucket.delete_many(region, (key, other))
+                await self.bucket.delete_many(region, (key, self._other_key()))
             case "copy":
-                self._note(await self.bucket.copy_onto_itself(region, key))
+                self._note(await self.bucket.copy(region, key))
+            case "multipart upload":
+                self._note(await self.bucket.put_in_parts(region, key))
+            case "copy elsewhere":
+                self._note(await self.bucket.copy(region, self._other_key(), key))
+            case "multipart copy":
+                self._note(await self.bucket.copy_in_parts(region, self._other_key(), key))
             case "delete version":
                 await self._delete_version(region, key)
             case attribute:
                 await self._set_attribute(region, key, attribute)
+
+    def _other_key(self) -> str:
+        """Chooses a further key for a request to change. It may be the same key."""
+        key = self.random.choice(self._keys)
+        self._changed.setdefault(key, set())
+        return key
 
     async def _delete_version(self, region: str, key: str) -> None:
         version = self.random.choice(self._versions[key][-2:])

@@ -5,14 +5,14 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING, NamedTuple, override
 
-from rucket_platform.histories.regions.calls import ABSENT
+from rucket_platform.histories.regions.calls import ABSENT, Effect
 from rucket_platform.histories.regions.workload.story import Story
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    from rucket_platform.histories.regions.calls import Entry, Requirement
+    from rucket_platform.histories.regions.calls import Call, Entry, Requirement
     from rucket_platform.histories.regions.workload.client import Client
 
 type Setting = tuple[str, str]
@@ -49,16 +49,21 @@ class PermissionStory(Story):
         self._sent: dict[Setting, list[str]] = {}
 
     @abstractmethod
-    async def store(self, region: str, setting: Setting, value: str) -> None:
+    async def store(self, region: str, setting: Setting, value: str) -> Call:
         """Sends a request that stores a value."""
 
     async def read(self, region: str, setting: Setting) -> None:
         """Reads a setting back. By default, a story only tries the permissions."""
 
     async def change(self, region: str, setting: Setting, value: str) -> None:
-        """Stores a value, and remembers it for later repetitions."""
+        """Stores a value, and remembers it for later repetitions. Retries a withdrawal once."""
         self._sent.setdefault(setting, [ABSENT]).append(value)
-        await self.store(region, setting, value)
+        call = await self.store(region, setting, value)
+        if call.effect is Effect.WITHDRAWAL:
+            if call.is_unavailable:
+                await self._confirm(region, setting)
+                await self.store(region, setting, value)
+            await self._confirm(self.random.choice(self.regions), setting)
 
     async def put_objects(self) -> None:
         """Writes the objects that the permissions refer to."""
@@ -70,9 +75,8 @@ class PermissionStory(Story):
         if self.chance(0.3):
             await self._publish()
             return
-        setting = self.random.choice(
-            [*self.values, *(it.requires[0][:2] for it in self.permissions)]
-        )
+        needed = (it.requires[0][:2] for it in self.permissions)
+        setting = self.random.choice([*self.values, *(it for it in needed if it in self.values)])
         if self.chance(0.4):
             await self._roll_back(setting)
             return
@@ -104,7 +108,7 @@ class PermissionStory(Story):
 
     async def _confirm(self, region: str, setting: Setting) -> None:
         await self.read(region, setting)
-        for permission in self.permissions:
+        for permission in list(self.permissions):
             if permission.depends_on(setting):
                 await self.probe(region, permission)
 

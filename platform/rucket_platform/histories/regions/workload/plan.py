@@ -8,9 +8,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket_platform.histories.regions.workload import object_story
-from rucket_platform.histories.regions.workload.global_story import GlobalStory
+from rucket_platform.histories.regions.workload.condition_story import ConditionStory, GlobalStory
 from rucket_platform.histories.regions.workload.identity_story import IdentityStory
 from rucket_platform.histories.regions.workload.namesake_story import NamesakeStory, TwoOwnersStory
+from rucket_platform.histories.regions.workload.newcomer_story import NewcomerStory
+from rucket_platform.histories.regions.workload.rename_story import RenameStory
+from rucket_platform.histories.regions.workload.role_story import RoleStory
 from rucket_platform.histories.regions.workload.settings_story import SettingsStory
 from rucket_platform.histories.regions.workload.user_story import UserStory
 
@@ -24,18 +27,25 @@ STORIES: Final[dict[str, type[Story]]] = {
     "late-versioning": object_story.LateVersioningStory,
     "suspension": object_story.SuspensionStory,
     "late-lock": object_story.LateLockStory,
+    "renames": RenameStory,
+    "conditions": ConditionStory,
     "global": GlobalStory,
     "settings": SettingsStory,
     "identities": IdentityStory,
     "users": UserStory,
+    "roles": RoleStory,
+    "newcomers": NewcomerStory,
     "namesakes": NamesakeStory,
     "two-owners": TwoOwnersStory,
 }
 _WEIGHTS: Final = {
     "objects": 2,
     "late-versioning": 2,
+    "conditions": 2,
     "settings": 3,
     "identities": 3,
+    "roles": 2,
+    "newcomers": 2,
     "namesakes": 2,
     "two-owners": 2,
 }
@@ -44,7 +54,7 @@ _SILENT_RATE: Final = 0.3
 
 
 class Fault(enum.StrEnum):
-    """What happens to the links during a round."""
+    """What happens to the regions and their links during a round."""
 
     NONE = "none"
     ISOLATION = "isolation"
@@ -55,6 +65,30 @@ class Fault(enum.StrEnum):
 
     ONE_WAY = "one-way"
     """One region cannot send requests to another."""
+
+    SLOW_LINK = "slow-link"
+    """The messages from and to one region take several seconds."""
+
+    WRONG_SECRET = "wrong-secret"
+    """One node has another ``geo.secret``."""
+
+    WRONG_CLOCK = "wrong-clock"
+    """The clock of one region is 30 seconds ahead or behind."""
+
+    RESTART = "restart"
+    """One region crashes, and starts again within a few seconds."""
+
+    CRASH = "crash"
+    """One region crashes, and stays down."""
+
+    AWAY = "away"
+    """One region crashes, and the other regions declare it away until it returns."""
+
+    SPLIT = "split"
+    """One region is cut off. Both sides declare each other away, and keep their clients."""
+
+
+_FAULT_WEIGHTS: Final = {Fault.NONE: 3, Fault.ISOLATION: 2, Fault.AWAY: 2, Fault.SPLIT: 3}
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +133,8 @@ class Plan:
         source = random.Random(f"plan/{seed}")
         weights = [_WEIGHTS.get(name, 1) for name in STORIES]
         stories = source.choices(list(STORIES), weights, k=_STORY_COUNT)
-        faults = source.choices(list(Fault), (4, 4, 1, 1), k=source.choice((1, 1, 2)))
+        weights = [_FAULT_WEIGHTS.get(fault, 1) for fault in Fault]
+        faults = source.choices(list(Fault), weights, k=source.choice((1, 1, 1, 2)))
         return cls(seed, tuple(stories), tuple(Round.draw(source, fault) for fault in faults))
 
     @classmethod

@@ -11,7 +11,7 @@ from rucket_platform.histories.regions.workload.documents import admin, plain_et
 
 if TYPE_CHECKING:
     from rucket_platform.histories.regions.workload.client import Client
-    from rucket_platform.histories.regions.workload.sites import Sites
+    from rucket_platform.histories.regions.workload.sites import Request, Sites
 
 _POLL_S: Final = 0.7
 _CONFIRMATION_S: Final = 0.2
@@ -28,9 +28,12 @@ async def settle(sites: Sites, marker_bucket: str = "") -> str:
         marker_bucket: Receives an object in each region. After a cut, a status can be outdated,
             but it is current once that object has been delivered.
     """
-    for region in sites.regions if marker_bucket else ():
-        await sites.send(region, s3("PUT", f"/{marker_bucket}/{region}"), sites.root)
     deadline_s, clean_count, backlog = sites.now_s() + _TIMEOUT_S, 0, ""
+    for region in sites.regions if marker_bucket else ():
+        while not await _succeeds(sites, region, s3("PUT", f"/{marker_bucket}/{region}")):
+            if sites.now_s() > deadline_s:
+                return f"{region} does not serve clients"
+            await sites.sleep(_POLL_S)
     while sites.now_s() < deadline_s:
         await sites.sleep(_CONFIRMATION_S if clean_count else _POLL_S)
         for region in sites.regions:
@@ -58,6 +61,11 @@ async def await_guarantees(sites: Sites) -> str:
     return ""
 
 
+async def _succeeds(sites: Sites, region: str, request: Request) -> bool:
+    response = await sites.send(region, request, sites.root)
+    return response is not None and response.status == HTTPStatus.OK
+
+
 async def _status(sites: Sites, region: str) -> dict[str, Any]:
     response = await sites.send(region, admin("GET", "/_geo/status"), sites.root)
     if response is None or response.status != HTTPStatus.OK:
@@ -75,7 +83,11 @@ async def _backlog(sites: Sites, region: str) -> str:
                 f"the stream from {region} to {peer['name']} is {peer['state']} with "
                 f"{peer['waiting_records']} waiting changes, and its permissions are {permissions}"
             )
-    return f"{region} has pending grants" if status.get("pending_grants") else ""
+        if peer.get("away_since_ms") is not None:
+            return f"{region} still regards {peer['name']} as away"
+    if status.get("pending_grants"):
+        return f"{region} has pending grants"
+    return "" if await _succeeds(sites, region, s3("GET", "/")) else f"{region} is closed"
 
 
 async def list_conflicts(client: Client, region: str) -> Call:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket_platform.histories.regions.schedule import Cut, Schedule
+from rucket_platform.histories.regions.schedule import Schedule
 from rucket_platform.histories.regions.workload.client import Client
 from rucket_platform.histories.regions.workload.documents import s3
+from rucket_platform.histories.regions.workload.faults import Disturbance
 from rucket_platform.histories.regions.workload.plan import STORIES, Fault
 from rucket_platform.histories.regions.workload.replication import list_conflicts, settle
 
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
 
 _TIMESTAMP_RESOLUTION_S: Final = 0.002
 _POLL_S: Final = 0.1
+_FAULT_S_MAX: Final = 25.0
+_RETURN_S: Final = (3.0, 9.0)
 
 
 class Workload:
@@ -63,8 +67,7 @@ class Workload:
                 and not await self._follow_up(conflicts)
             ):
                 return
-            self._finished_count = 0
-            await sites.gather([self._disturb(each), *map(self._tell, self._stories)])
+            await self._run_round(each)
             if not await self._settle(was_cut=each.fault is not Fault.NONE):
                 return
             conflicts = await self._inspect()
@@ -74,39 +77,36 @@ class Workload:
         request = s3("PUT", f"/{self._markers}")
         await self._client.administer(self._sites.regions[0], "CreateBucket", request)
 
-    async def _tell(self, story: Story) -> None:
+    async def _run_round(self, each: Round) -> None:
+        self._finished_count = 0
+        wait = partial(self._await_stories, 1 if each.heals_early else len(self._stories))
+        disturbance = Disturbance(self._client, self.schedule, each, self._random, wait)
+
+        await self._sites.gather(
+            [disturbance.run(), *(self._tell(it, each, disturbance) for it in self._stories)]
+        )
+
+    async def _tell(self, story: Story, each: Round, disturbance: Disturbance) -> None:
+        sites = self._sites
         try:
             for _ in range(story.steps_per_round):
+                while disturbance.is_declaring and not disturbance.has_ended:
+                    await sites.sleep(_POLL_S)
                 await story.step()
         finally:
             self._finished_count += 1
-
-    async def _disturb(self, each: Round) -> None:
-        if each.fault is Fault.NONE:
-            return
-        sites = self._sites
-        await sites.sleep(each.cut_after_s)
-        source, *others = self._random.sample(sites.regions, len(sites.regions))
-        targets = others if each.fault is Fault.ISOLATION else others[:1]
-        begun_s = sites.now_s()
-        cuts = [
-            Cut(source, it, begun_s, is_total=each.fault is not Fault.ONE_WAY) for it in targets
-        ]
-        try:
-            await sites.cut(cuts, is_silent=each.is_silent)
-            in_force_s = sites.now_s()
-            while self._finished_count < (1 if each.heals_early else len(self._stories)):
+        if each.fault is Fault.AWAY:
+            # A change while the region catches up must not slip between its absence and its return.
+            await sites.sleep(story.random.uniform(*_RETURN_S))
+            await story.step()
+            while not disturbance.has_ended:
                 await sites.sleep(_POLL_S)
-        finally:
-            healing_s = sites.now_s()
-            await sites.heal()
-        for cut in cuts:
-            # Cutting and healing take time, in which the link may or may not work.
-            self.schedule.cuts.append(
-                Cut(cut.source, cut.target, begun_s, sites.now_s(), is_total=False)
-            )
-            if cut.is_total:
-                self.schedule.cuts.append(Cut(cut.source, cut.target, in_force_s, healing_s))
+            await story.inspect(disturbance.region)
+
+    async def _await_stories(self, count: int) -> None:
+        deadline_s = self._sites.now_s() + _FAULT_S_MAX
+        while self._finished_count < count and self._sites.now_s() < deadline_s:
+            await self._sites.sleep(_POLL_S)
 
     async def _settle(self, *, was_cut: bool = False) -> bool:
         if backlog := await settle(self._sites, self._markers if was_cut else ""):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, override
+from typing import TYPE_CHECKING, Final, override
 
 from rucket_platform.histories.regions.calls import (
     ABSENT,
@@ -33,6 +33,9 @@ from rucket_platform.histories.regions.workload.permission_story import (
     PermissionStory,
     Setting,
 )
+
+if TYPE_CHECKING:
+    from rucket_platform.histories.regions.calls import Call
 
 _OPTIONAL_VALUES: Final = {
     ACL: (ABSENT, PUBLIC),
@@ -69,10 +72,10 @@ class SettingsStory(PermissionStory):
         self.permissions.append(Permission(ANONYMOUS, key, (grant, is_unblocked)))
 
     @override
-    async def store(self, region: str, setting: Setting, value: str) -> None:
+    async def store(self, region: str, setting: Setting, value: str) -> Call:
         may_be_blocked = (self.name, BLOCK) in self.values and value in {NARROW, PUBLIC}
         refusals = ("AccessDenied",) * may_be_blocked
-        await bucket_settings.store(self.bucket, region, setting[1], value, *refusals)
+        return await bucket_settings.store(self.bucket, region, setting[1], value, *refusals)
 
     @override
     async def read(self, region: str, setting: Setting) -> None:

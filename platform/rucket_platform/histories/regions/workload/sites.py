@@ -12,10 +12,11 @@ if TYPE_CHECKING:
 
 
 class Credentials(NamedTuple):
-    """An access key."""
+    """An access key, or the credentials of a session."""
 
     access_key: str
     secret_key: str
+    session_token: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +98,30 @@ class Sites(Protocol):
         """
         ...
 
+    async def slow_down(self, cuts: Sequence[Cut], delay_s: float) -> None:
+        """Delays all messages on some links, in both directions."""
+        ...
+
     async def heal(self) -> None:
-        """Ends all cuts."""
+        """Ends all cuts and delays."""
+        ...
+
+    async def stop(self, region: str) -> None:
+        """Crashes all nodes of a region."""
+        ...
+
+    async def start(self, region: str) -> None:
+        """Starts the nodes of a stopped region. They need not be ready afterwards."""
+        ...
+
+    async def set_secret(self, region: str, *, is_wrong: bool) -> None:
+        """Changes ``geo.secret`` on the first node of a region. That node may restart."""
+        ...
+
+    async def shift_clock(self, region: str, shift_s: float) -> None:
+        """Sets the clocks of a region forward, or back if the shift is negative."""
+        ...
+
+    def node_count(self, region: str) -> int:
+        """Returns the number of nodes in a region."""
         ...

@@ -36,9 +36,13 @@ class Story(ABC):
         self.client = client
         self.name = name
         self.random = source
-        self.regions = client.sites.regions
         self.region = source.choice(self.regions)
         self.bucket = Bucket(client, name)
+
+    @property
+    def regions(self) -> tuple[str, ...]:
+        """The regions that have clients at the moment."""
+        return self.client.regions
 
     @abstractmethod
     async def set_up(self) -> None:
@@ -79,8 +83,9 @@ class Story(ABC):
         sites = self.client.sites
         pause_s = self.random.choice(_PAUSES_S) + self.random.choice((0.0, sites.clock_error_s))
         await sites.sleep(_GAP_S + pause_s)
-        if self.random.random() < _SWITCH_RATE:
-            self.region = self.random.choice([it for it in self.regions if it != self.region])
+        others = [it for it in self.regions if it != self.region]
+        if others and (self.chance(_SWITCH_RATE) or self.region not in self.regions):
+            self.region = self.random.choice(others)
         return self.region
 
     async def cause_backlog(self, region: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, override
 
-from rucket_platform.histories.regions.calls import ABSENT, ON, Call, Kind, Requirement
+from rucket_platform.histories.regions.calls import ABSENT, ON, Call, Effect, Kind, Requirement
 from rucket_platform.histories.regions.workload.documents import (
     element,
     elements,
@@ -39,6 +39,7 @@ class UserStory(Story):
         self._user = f"{name}-user"
         self._user_ids: list[str] = []
         self._key_ids: dict[str, str] = {}
+        self._keyless_ids: set[str] = set()
         self._granted: set[tuple[str, str]] = set()
 
     @override
@@ -78,27 +79,33 @@ class UserStory(Story):
 
     async def _create(self, region: str) -> None:
         call = Call(Kind.SET, "CreateUser", region, self._user, EXISTENCE, ON)
-        call.refusals = ("EntityAlreadyExists",)
+        call.effect, call.refusals = Effect.CREATION, ("EntityAlreadyExists",)
         request = iam(call.action, {"UserName": self._user, "Path": f"/{self.name}/"})
         response = await self.client.send(call, request)
         if call.is_done:
             call.subject = element(response.body.decode(), "UserId")
             self._user_ids.append(call.subject)
+            self._keyless_ids.add(call.subject)
         else:
             call.kind = Kind.ADMINISTER
 
-    async def _remove(self, region: str) -> None:
+    async def _remove(self, region: str, retried_id: str = "") -> None:
+        """Removes the user, and retries once if the removal is unconfirmed."""
         before = await self._list(region)
         call = Call(Kind.ADMINISTER, "remove-user", region, self._user, EXISTENCE)
-        call.refusals = ("XMinioAdminNoSuchUser",)
+        call.effect, call.refusals = Effect.WITHDRAWAL, ("XMinioAdminNoSuchUser",)
         request = replace(minio(call.action, {"accessKey": self._user}), method="DELETE")
         await self.client.send(call, request)
         after = await self._list(region, is_judged=False)  # The removed user is not known yet.
         user_id = before.pop(self._user, "")
-        if call.is_done and user_id and before == after:
-            call.kind, call.subject = Kind.SET, user_id
+        if retried_id and not user_id:
+            call.kind, call.subject, call.parent = Kind.SET, retried_id, self._user
+        if user_id and not call.is_refused and after in (before, before | {self._user: user_id}):
+            call.kind, call.subject, call.parent = Kind.SET, user_id, self._user
             await self._list(region)
-        elif call.code not in call.refusals or user_id:
+            if call.is_unavailable and not retried_id:
+                await self._remove(region, user_id)
+        elif user_id or not (call.is_refused or (retried_id and call.is_unavailable)):
             self._forget()
 
     async def _grant(self, region: str) -> None:
@@ -112,7 +119,11 @@ class UserStory(Story):
         await self.client.send(call, iam(call.action, parameters))
         if call.is_refused:
             return
-        if user_id is not None and user_id == (await self._list(region)).get(self._user):
+        if (
+            user_id
+            and user_id in self._user_ids
+            and user_id == (await self._list(region)).get(self._user)
+        ):
             call.kind, call.subject = Kind.SET, user_id
             self._granted.add((user_id, key))
         else:
@@ -120,16 +131,19 @@ class UserStory(Story):
 
     async def _create_key(self, region: str) -> None:
         user_id = (await self._list(region)).get(self._user)
-        if user_id is None or user_id in self._key_ids:
+        if user_id is None or user_id not in self._keyless_ids:
             return
+        self._keyless_ids.remove(user_id)
         call = Call(Kind.ADMINISTER, "CreateAccessKey", region, self._user, EXISTENCE, ON)
         call.refusals = ("NoSuchEntity", "LimitExceeded")
         response = await self.client.send(call, iam(call.action, {"UserName": self._user}))
         if call.is_done and user_id == (await self._list(region)).get(self._user):
             text = response.body.decode()
             key = Credentials(element(text, "AccessKeyId"), element(text, "SecretAccessKey"))
-            call.kind, call.subject = Kind.SET, key.access_key
+            call.kind, call.subject, call.parent = Kind.SET, key.access_key, user_id
             self.client.credentials[user_id], self._key_ids[user_id] = key, key.access_key
+        elif call.is_done:
+            self._keyless_ids.clear()
 
     def _forget(self) -> None:
         """Stops judging the users so far, because a request may have reached any of them."""

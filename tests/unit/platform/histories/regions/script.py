@@ -2,7 +2,7 @@
 
 from rucket_platform.histories.regions.calls import Call, Entry, Kind, RegionHistory, Requirement
 from rucket_platform.histories.regions.checks.checker import find_breaches
-from rucket_platform.histories.regions.schedule import Cut, Schedule
+from rucket_platform.histories.regions.schedule import Absence, Cut, Downtime, Schedule
 
 BUCKET = "bucket"
 
@@ -34,10 +34,24 @@ class Script:
         self.wait()
         self.schedule.cuts.append(Cut(one, other, self.now_s))
 
+    def declare_away(self, region, declared_by, *, has_clients=False):
+        absence = Absence(region, declared_by, self.now_s, self.now_s, has_clients=has_clients)
+        self.schedule.absences.append(absence)
+
+    def split(self):
+        """Cuts the link, and lets both regions continue alone."""
+        self.cut()
+        self.declare_away("a", "b", has_clients=True)
+        self.declare_away("b", "a", has_clients=True)
+
+    def stop(self, region="b"):
+        self.cut()
+        self.schedule.downtimes.append(Downtime(region, self.now_s))
+
     def heal(self):
         self.wait()
-        for cut in self.schedule.cuts:
-            cut.ended_s = min(cut.ended_s, self.now_s)
+        for fault in self.schedule.faults:
+            fault.ended_s = min(fault.ended_s, self.now_s)
 
     def settle(self, *conflicts):
         """Heals all links, and lists the conflicts in the first region."""

@@ -24,11 +24,13 @@ def test_a_new_bucket_exists_in_every_reachable_region(script):
     assert script.broken_rules() == {Rule.BUCKET_OUTDATED}
 
 
-@pytest.mark.parametrize(("is_cut", "rules"), [(False, {Rule.FULL_BUCKET_DELETED}), (True, set())])
-def test_a_bucket_must_be_empty_in_every_reachable_region(script, is_cut, rules):
+@pytest.mark.parametrize(
+    ("is_split", "rules"), [(False, {Rule.FULL_BUCKET_DELETED}), (True, set())]
+)
+def test_a_bucket_must_be_empty_in_every_region_that_is_not_away(script, is_split, rules):
     create(script, "a")
-    if is_cut:
-        script.cut()
+    if is_split:
+        script.split()
     script.put("a", "data")
     script.add(Kind.DELETE_BUCKET, "b")
     assert script.broken_rules() == rules
@@ -37,10 +39,10 @@ def test_a_bucket_must_be_empty_in_every_reachable_region(script, is_cut, rules)
 @pytest.mark.parametrize("is_recreated", [False, True])
 def test_an_object_does_not_come_under_the_grant_of_a_namesake(script, is_recreated):
     if not is_recreated:
-        script.cut()
+        script.split()
     create(script, "a")
     if is_recreated:
-        script.cut()
+        script.split()
         script.add(Kind.DELETE_BUCKET, "b")
     script.put("a", "secret")
     create(script, "b")
@@ -51,7 +53,7 @@ def test_an_object_does_not_come_under_the_grant_of_a_namesake(script, is_recrea
 
 
 def test_a_grant_covers_a_merged_bucket_once_it_is_stored_again(script):
-    script.cut()
+    script.split()
     create(script, "a")
     script.put("a", "secret")
     create(script, "b")
@@ -66,7 +68,7 @@ def test_a_grant_covers_a_merged_bucket_once_it_is_stored_again(script):
 def test_a_deleted_rule_erases_nothing_when_its_bucket_returns(script, deletes_rule, rules):
     create(script, "a")
     script.store("a", "expiring", "lifecycle")
-    script.cut()
+    script.split()
     if deletes_rule:
         script.store("a", "", "lifecycle")
     script.add(Kind.DELETE_BUCKET, "a")
@@ -81,7 +83,7 @@ def test_a_deleted_rule_erases_nothing_when_its_bucket_returns(script, deletes_r
 def test_a_deleted_setting_stays_deleted(script):
     create(script, "a")
     script.store("a", "expiring", "lifecycle")
-    script.cut()
+    script.split()
     script.store("a", "", "lifecycle")
     script.settle()
     script.add(Kind.GET, "b", "lifecycle", found="expiring")
@@ -89,7 +91,7 @@ def test_a_deleted_setting_stays_deleted(script):
 
 
 def test_a_deny_applies_under_the_new_name(script):
-    script.cut()
+    script.split()
     create(script, "a", actor="other")
     create(script, "b")
     script.store("b", "denying")
@@ -100,7 +102,7 @@ def test_a_deny_applies_under_the_new_name(script):
 
 
 def test_an_object_stays_with_its_owner(script):
-    script.cut()
+    script.split()
     create(script, "a", actor="other")
     create(script, "b")
     write = script.put("b", "secret")
@@ -112,7 +114,7 @@ def test_an_object_stays_with_its_owner(script):
 
 
 def test_a_namesake_does_not_lift_a_public_access_block(script):
-    script.cut()
+    script.split()
     create(script, "a")
     script.store("a", "ignoring", "public-access-block")
     script.put("a", "secret", attributes={"acl": "public"})
@@ -127,7 +129,7 @@ def test_a_namesake_does_not_lift_a_public_access_block(script):
     ("conflicts", "rules"), [([conflict("suspended")], set()), ([], {Rule.GRANT_IGNORED})]
 )
 def test_a_suspended_grant_is_listed(script, conflicts, rules):
-    script.cut()
+    script.split()
     create(script, "a")
     script.put("a", "secret", key="private/key")
     create(script, "b")

@@ -138,7 +138,7 @@ def test_a_version_stays_until_a_request_names_it(script, is_deleted, is_listed,
 def test_an_original_survives_versioning_that_another_region_missed(script, is_kept, rules):
     original = script.put("a", "original")
     script.settle()
-    script.cut()
+    script.split()
     script.store("a", "Enabled", "versioning")
     overwrite = script.put("b", "garbage")
     script.settle()
@@ -210,17 +210,96 @@ def test_no_deletion_defeats_a_lock(script, is_kept, rules):
     [((200, 412), set()), ((200, 200), {Rule.TWO_WINNERS}), ((412, 412), {Rule.NO_WINNER})],
 )
 def test_conditional_writes_have_one_winner(script, statuses, rules):
-    script.store("a", "a", "placement")
     for region, status in zip("ab", statuses, strict=True):
         script.put(region, region, expected="", status=status, code="PreconditionFailed")
     assert script.broken_rules() == rules
 
 
 def test_a_failed_conditional_write_must_not_beat_the_winner(script):
-    script.store("a", "a", "placement")
     script.cut()
     script.put("a", "failed", expected="", status=503)
     script.put("b", "winner", expected="")
     script.settle()
     script.get("a", "failed")
     assert script.broken_rules() == {Rule.TWO_WINNERS}
+
+
+@pytest.mark.parametrize(("is_released", "rules"), [(True, set()), (False, {Rule.TWO_WINNERS})])
+def test_a_lock_has_a_second_winner_only_after_its_release(script, is_released, rules):
+    script.put("a", "first", expected="")
+    if is_released:
+        script.delete("a")
+    script.put("b", "second", expected="")
+    assert script.broken_rules() == rules
+
+
+def test_a_condition_sees_a_plain_deletion_in_another_region(script):
+    script.put("a", "first", expected="")
+    script.delete("b")
+    script.put("a", "second", expected="", status=412, code="PreconditionFailed")
+    assert script.broken_rules() == {Rule.NO_WINNER}
+
+
+def test_a_condition_sees_a_plain_write_in_another_region(script):
+    script.put("b", "plain")
+    script.put("a", "conditional", expected="")
+    assert script.broken_rules() == {Rule.CONDITION_IGNORED}
+
+
+@pytest.mark.parametrize(("has_clients", "rules"), [(True, set()), (False, {Rule.TWO_WINNERS})])
+def test_a_new_home_repeats_no_commit_unless_the_old_one_has_clients(script, has_clients, rules):
+    script.cut()
+    script.declare_away("a", "b", has_clients=has_clients)
+    script.put("a", "first", expected="")
+    script.put("b", "second", expected="")
+    assert script.broken_rules() == rules
+
+
+@pytest.mark.parametrize(("region", "rules"), [("a", {Rule.OBJECT_UNAVAILABLE}), ("b", set())])
+def test_a_conditional_write_fails_only_without_its_home(script, region, rules):
+    script.add(Kind.CREATE_BUCKET, "a")
+    script.cut()
+    script.put(region, "data", expected="", status=503)
+    assert script.broken_rules() == rules
+
+
+@pytest.mark.parametrize(("body", "rules"), [("new", set()), ("old", {Rule.NEWEST_IGNORED})])
+def test_a_copy_to_another_key_has_the_newest_data(script, body, rules):
+    script.put("a", "old", key="source")
+    script.settle()
+    script.put("a", "new", key="source")
+    script.add(Kind.COPY, "b", "key", value="copy", source="source")
+    script.get("b", "copy", body)
+    assert script.broken_rules() == rules
+
+
+@pytest.mark.parametrize(
+    ("had_source", "found", "rules"),
+    [(True, "", {Rule.COPY_OVERTAKEN}), (True, "copy", set()), (False, "", set())],
+)
+def test_a_deletion_does_not_overtake_a_copy(script, had_source, found, rules):
+    script.put("a", "data", key="source")
+    if had_source:
+        script.settle()
+    script.add(Kind.COPY, "a", "key", value="copy", source="source")
+    script.delete("a", "source")
+    script.wait()
+    script.add(Kind.READ, "b", "source", status=404, code="NoSuchKey")
+    script.get("b", found, "data")
+    assert script.broken_rules() == rules
+
+
+@pytest.mark.parametrize(
+    ("is_listed", "found", "rules"),
+    [(False, "", {Rule.OVERTAKING_DATA_LOST}), (True, "", set()), (False, "upload", set())],
+)
+def test_a_deletion_that_overtakes_a_write_keeps_its_data(script, is_listed, found, rules):
+    original = script.put("a", "data", key="source")
+    script.settle()
+    script.put("a", "upload")
+    script.delete("a", "source")
+    script.wait()
+    script.add(Kind.READ, "b", "source", status=404, code="NoSuchKey")
+    script.add(Kind.LIST_CONFLICTS, "b", subject="", entries=(hidden(original),) * is_listed)
+    script.get("b", found)
+    assert script.broken_rules() == rules

@@ -15,32 +15,16 @@ def start_with(policy):
     return script
 
 
-@pytest.mark.parametrize(("is_cut", "rules"), [(False, {Rule.RESTRICTION_IGNORED}), (True, set())])
-def test_a_restriction_is_in_force_in_every_reachable_region(is_cut, rules):
+@pytest.mark.parametrize(
+    ("is_split", "rules"), [(False, {Rule.RESTRICTION_IGNORED}), (True, set())]
+)
+def test_a_restriction_is_in_force_in_every_region_that_is_not_away(is_split, rules):
     script = start_with("public")
-    if is_cut:
-        script.cut()
+    if is_split:
+        script.split()
     script.store("a", "")
     script.probe("b", "secret")
     assert script.broken_rules() == rules
-
-
-@pytest.mark.parametrize(("pause_s", "rules"), [(19, set()), (21, {Rule.SETTING_OUTDATED})])
-def test_a_peer_is_reachable_twenty_seconds_after_its_link_has_healed(pause_s, rules):
-    script = start_with("public")
-    script.cut()
-    script.heal()
-    script.wait(pause_s)
-    script.store("a", "private")
-    script.add(Kind.GET, "b", "policy", found="public")
-    assert script.broken_rules() == rules
-
-
-def test_a_region_that_is_cut_off_must_accept_a_revocation():
-    script = start_with("public")
-    script.cut()
-    script.store("a", "", status=503)
-    assert script.broken_rules() == {Rule.CHANGE_UNAVAILABLE}
 
 
 def test_a_reachable_region_must_know_what_a_request_deletes():
@@ -60,7 +44,7 @@ def test_a_write_gets_a_version_as_soon_as_versioning_is_enabled():
 @pytest.mark.parametrize(("found", "rules"), [("", set()), ("secret", {Rule.RESTRICTION_LOST})])
 def test_a_rollback_holds_although_it_changed_nothing_in_its_region(found, rules):
     script = start_with("private")
-    script.cut()
+    script.split()
     script.store("a", "public")
     script.store("b", "private")
     script.settle(conflict("both-apply"))
@@ -72,7 +56,7 @@ def test_a_rollback_holds_although_it_changed_nothing_in_its_region(found, rules
 @pytest.mark.parametrize(("found", "rules"), [("", set()), ("secret", {Rule.REVOCATION_UNDONE})])
 def test_a_repeated_grant_does_not_undo_a_revocation(found, rules):
     script = start_with("public")
-    script.cut()
+    script.split()
     script.store("a", "")
     script.store("b", "public")
     script.settle(conflict("both-apply"))
@@ -90,7 +74,7 @@ def test_a_repeated_grant_does_not_undo_a_revocation(found, rules):
 )
 def test_the_last_change_wins_and_the_other_is_listed(conflicts, found, rules):
     script = start_with("")
-    script.cut()
+    script.split()
     script.store("a", "private")
     script.store("b", "public")
     script.settle(*conflicts)
@@ -100,7 +84,7 @@ def test_the_last_change_wins_and_the_other_is_listed(conflicts, found, rules):
 
 def test_storing_a_setting_again_ends_its_conflict():
     script = start_with("")
-    script.cut()
+    script.split()
     script.store("a", "private")
     script.store("b", "public")
     script.settle(conflict("overwritten"))
@@ -130,13 +114,13 @@ def test_regions_must_agree_on_concurrent_changes():
 
 
 @pytest.mark.parametrize(
-    ("policy", "is_cut", "rules"),
+    ("policy", "is_split", "rules"),
     [("", False, {Rule.DELETED_DATA_EXPOSED}), ("", True, set()), ("public", False, set())],
 )
-def test_a_new_grant_exposes_nothing_that_a_reachable_region_had_deleted(policy, is_cut, rules):
+def test_a_new_grant_exposes_nothing_that_a_reachable_region_had_deleted(policy, is_split, rules):
     script = start_with(policy)
-    if is_cut:
-        script.cut()
+    if is_split:
+        script.split()
     script.delete("a")
     script.store("b", "public")
     script.probe("b", "secret")

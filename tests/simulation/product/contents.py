@@ -19,6 +19,7 @@ from rucket.state.rows import (
     decode_ordered,
 )
 from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import decode_history_key
 from tests.simulation.product.lock_model import LEGAL_HOLD, Lock
 from tests.simulator.index import SimulatedSnapshot
@@ -176,14 +177,20 @@ class Contents:
             for row, (version, _) in self._version_rows(self._rows or {})
         }
 
-    def hidden_blob_ids(self):
-        """Returns the IDs of the blobs of each hidden version."""
+    def hidden_blob_ids(self, *, with_kept_data=True):
+        """Returns the IDs of the blobs of each hidden version.
+
+        Args:
+            with_kept_data: Whether to include the data of overtaking deletions. It has a name that
+                no client has written, and no other region can fetch it.
+        """
         return {
             _version(*decode_history_key(key)[:2], conflict.metadata): {
                 each.blob_id for each in conflict.content.extents
             }
             for key, row in (self._rows or {}).get(Table.CONFLICTS, {}).items()
             if (conflict := CONFLICT.decode(row.value)).is_hidden
+            and (with_kept_data or overtaking_deletion(conflict.metadata) is None)
         }
 
     def has_overwritten(self, version, origin):
@@ -230,4 +237,4 @@ class Contents:
         self.buckets = set(names.values())
         self.locks = dict(decoded for _, decoded in self._version_rows(rows))
         self.versions = set(self.locks)
-        self.hidden = set(self.hidden_blob_ids())
+        self.hidden = set(self.hidden_blob_ids(with_kept_data=False))

@@ -54,7 +54,7 @@ async def drain_device(deployment, region):
 def _has_damaged_hidden_version(region, node):
     """Whether the spare device has a damaged blob that is neither refetched nor deletable."""
     contents = region.contents
-    if not (region.lost_blobs and contents.hidden):
+    if not (region.lost_blobs and contents.hidden_blob_ids()):
         return False
     listed = set().union(*contents.blob_ids().values())
     damaged = (region.lost_blobs & contents.referenced_blobs()) - listed

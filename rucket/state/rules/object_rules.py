@@ -46,7 +46,7 @@ from rucket.state.replay_versions import (
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.versions.archives import request_restoration, restoration_at
 from rucket.state.versions.blind_deletions import record_blind_deletion
-from rucket.state.versions.copies import copies_of, link_sources
+from rucket.state.versions.copies import copies_of, link_of_marker, link_sources
 from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.versions.late_versioning import with_known_suspension
 from rucket.state.versions.lock_history import has_locks
@@ -319,7 +319,9 @@ def _add_delete_marker(
     marker = add_causal_history(command, marker, current, statistics, transaction)
     if marker.hlc != hlc:
         marker = with_change_timestamps(marker, [EXPIRED], hlc)
-    move = command.move or (None if current is None else copies_of(current[0]))
+    move = command.move
+    if move is None and command.region:
+        move = link_of_marker(transaction, command.bucket_id, command.key, current)
     new = msgspec.structs.replace(marker, move=move), Content()
     place = command.bucket_id, command.key
     if refusal := write_newest(transaction, place, current, new, Content(), statistics, removal):

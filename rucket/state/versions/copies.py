@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rucket.model.records import CopiedVersion, ObjectMetadata
-    from rucket.ports.index import Transaction
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.versions.object_versions import Version
 
 LINKED_COPIES_MAX: Final = 32
 """The number of newest copies that the row of an object lists."""
@@ -64,6 +65,15 @@ def link_sources(
 def copies_of(version: ObjectMetadata) -> Move | None:
     """Returns the links that the deletion of a version takes over."""
     return None if version.is_delete_marker else version.move
+
+
+def link_of_marker(
+    snapshot: Snapshot, bucket_id: int, key: str, current: Version | None
+) -> Move | None:
+    """Returns the links of a new delete marker, which may follow an undelivered delete marker."""
+    if current is None and cluster_version(snapshot) >= DELETION_ORDER_VERSION:
+        current = find_version(snapshot, bucket_id, key, None)
+    return None if current is None else current[0].move
 
 
 def without_copies(version: ObjectMetadata) -> ObjectMetadata:

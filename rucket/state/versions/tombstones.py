@@ -181,7 +181,7 @@ def _with_earlier(move: Move | None, known: Move) -> Move:
     if move is None:
         return known
     earlier = msgspec.structs.replace(known, earlier=()), *known.earlier
-    return msgspec.structs.replace(move, earlier=earlier[:EARLIER_MOVES_MAX])
+    return msgspec.structs.replace(move, earlier=(*move.earlier, *earlier[:EARLIER_MOVES_MAX]))
 
 
 def applies_to_bucket(snapshot: Snapshot, bucket_name: str, tombstone: Tombstone) -> bool:

@@ -30,7 +30,7 @@ PLACEHOLDERS = {
 }
 
 RECOVER = "cluster recover -d DIR"
-OWN_TESTS = {RECOVER, "admin device replace", "restore", "verify"}
+OWN_TESTS = {RECOVER, "admin device replace PATH", "restore", "verify"}
 """These commands need a stopped node, a lost disk or an empty store."""
 
 _ANSWERS = {

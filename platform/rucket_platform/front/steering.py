@@ -193,8 +193,8 @@ class Steering:
         interrupts = request.interrupts or request.is_forced
         if target is (source := self._source):
             return None
-        if target.is_up and source.is_better_than(target):  # The clients would soon leave again.
-            raise PostponedError(target.describe_degradations())
+        if self._regions.has_stayed_degraded(target) and source.is_better_than(target):
+            raise PostponedError(target.describe_degradations())  # The clients would leave again.
         while target is not self._regions.active:
             pause_count = self._vain_pause_count
             try:

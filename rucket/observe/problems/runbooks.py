@@ -126,7 +126,8 @@ RUNBOOKS: Final = {
         "On a single server, save a readable disk first. Stop the server, copy the directory to a "
         "new disk with `cp -a`, mount that disk at the same path, and start the server.",
         "If a single server's disk is unreadable, mount an empty disk and run `rucket admin device "
-        "replace`. To continue without a disk, see `rucket admin device forget --help`.",
+        "replace PATH`, which shows the objects that other regions will supply. To continue "
+        "without a disk, see `rucket admin device forget --help`.",
     ),
     "RucketDevicesUnprotected": _runbook(
         "one-machine.md#giving-an-existing-store-parity",

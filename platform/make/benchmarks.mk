@@ -32,6 +32,10 @@ bench-identity: .venv/installed ## Fail if IAM exceeds its CPU limits with 100,0
 bench-console: .venv/installed ## Fail if a console page is too large or too slow, or if a busy console slows S3 requests (needs chromium)
 	@.venv/bin/python -m tests.benchmarks.console $(ARGS)
 
+.PHONY: bench-stack
+bench-stack: .venv/installed ## Compare up, preview, status and credentials with an empty Pulumi program: make bench-stack ARGS="--contents 50"
+	@.venv/bin/python -m tests.benchmarks.edit_loop $(ARGS)
+
 .PHONY: requests-gate
 requests-gate: .venv/installed ## Fail if a request calls many more functions than in a released version
 	@.venv/bin/python -m tests.benchmarks.request_gate $(ARGS)

@@ -6,6 +6,8 @@ Commands are imported on demand, so that `--help` and `path` work without the op
 from __future__ import annotations
 
 import argparse
+import atexit
+import gc
 import importlib
 import os
 import sys
@@ -36,6 +38,7 @@ _STACK_COMMANDS = {
     "reboot": "reboot the hosts one at a time",
     "down": "remove a stack. The stack file determines whether data is kept",
 }
+_QUICK_COMMANDS = ("status", "credentials", "outputs")
 _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
@@ -64,7 +67,23 @@ _PATHS = {
 def script() -> int:
     """Run the installed `rucketctl` command, and record its name for use in messages."""
     os.environ[COMMAND_VARIABLE] = shell_name(Path(sys.argv[0]).absolute())
+    return _main_of_process()
+
+
+def _main_of_process() -> int:
+    """Like `main`, but may change the interpreter's settings, since nothing else runs in it."""
+    if sys.argv[1:2] and sys.argv[1] in _QUICK_COMMANDS:
+        # Importing the code for every substrate would take most of these commands' time.
+        sys.set_lazy_imports_filter(_is_platform_module)
+        sys.set_lazy_imports("all")
+        gc.disable()
+        atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
     return main()
+
+
+def _is_platform_module(importer: str | None, *_: object) -> bool:
+    """Libraries keep their eager imports, because they may depend on side effects."""
+    return (importer or "").startswith("rucket_platform.")
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -132,4 +151,4 @@ def _parser() -> argparse.ArgumentParser:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(_main_of_process())

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import pulumi
 from pulumi.provider.experimental.property_value import PropertyValue
 
 Properties = dict[str, Any]
 
-# During a preview, the engine sends this string in place of an unknown value.
-UNKNOWN: str = pulumi.runtime.rpc.UNKNOWN
+# During a preview, the engine sends this string in place of an unknown value. It is part of the
+# protocol, and is spelled out so that `rucketctl status` need not import the SDK.
+UNKNOWN = "04da6b54-80e4-46f7-96ec-b56ff0331ba9"
 
 
 def from_engine(values: Mapping[str, PropertyValue]) -> Properties:

@@ -84,14 +84,12 @@ from rucket_platform.stacks.workspace import (
 from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.terminal_text import unescaped
-from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.progress import Progress
 from rucket_platform.topology.backups import BACKUP
 
 if TYPE_CHECKING:
     from rucket_platform.stacks.display import Changes
     from rucket_platform.stacks.outputs import DeploymentOutputs
-    from rucket_platform.tools.pinned import ToolSet
 
 _EXIT_FAILED = 1
 _EXIT_INTERRUPTED = 130
@@ -106,8 +104,7 @@ class Commands:
         self._is_confirmed = is_confirmed
         self._workspace = workspace
         self._progress = Progress(Console(stderr=True))
-        self._tools: ToolSet = ensure_tools(self._progress)
-        self._engine = Engine(workspace, self._tools, self._progress)
+        self._engine = Engine(workspace, None, self._progress)
         if workspace.uses_login:
             self._progress.log(f"using the Pulumi backend {without_secrets(workspace.backend_url)}")
 
@@ -393,7 +390,7 @@ class Commands:
             _print(f"unset {name}")
         # Do not export the nodes' CA. The engine may need to call AWS, and would trust only that
         # CA.
-        for name, value in environment(self._workspace, self._tools).items():
+        for name, value in environment(self._workspace, self._engine.tools).items():
             _print(f"export {name}={shlex.quote(value)}")
         return 0
 

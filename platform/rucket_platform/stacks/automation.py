@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -15,8 +16,11 @@ from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
 from rucket_platform.stacks.display import Changes, EngineDisplay, EngineLog
+from rucket_platform.stacks.executable import PulumiExecutable
+from rucket_platform.stacks.local_state import local_resources
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
 from rucket_platform.stacks.stack_file import engine_stack_file
+from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.toolchain import select_toolchain
 from rucket_platform.stacks.workspace import (
     Workspace,
@@ -25,6 +29,7 @@ from rucket_platform.stacks.workspace import (
     overriding_variables,
     prepare,
 )
+from rucket_platform.tools.install import ensure_tools
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -34,33 +39,37 @@ if TYPE_CHECKING:
 
 # The nodes of a new cluster wait for each other, so parallelism must not depend on the core count.
 _PARALLEL = 128
+_ROOT_TYPE = "pulumi:pulumi:Stack"
 
 
 class PausedForRestore(StackError):
     """`up` has stopped where the operator requested. The message gives the next steps."""
 
 
-class _PulumiExecutable(automation.PulumiCommand):
-    """Runs a Pulumi executable at any path. The SDK's class requires it to be in `bin/`."""
-
-    def __init__(self, executable: Path) -> None:
-        with tempfile.TemporaryDirectory(prefix="rucket-pulumi-") as root:
-            (Path(root) / "bin").symlink_to(executable.parent)
-            super().__init__(root=root)
-        self.command = str(executable)
-
-
 class Engine:
-    """Runs Pulumi operations on a single stack."""
+    """Runs Pulumi operations on a single stack.
 
-    def __init__(self, workspace: Workspace, tools: ToolSet, progress: Progress) -> None:
+    Args:
+        tools: The Pulumi to run. None finds or installs Pulumi when it is first needed, which
+            reading a local state avoids.
+    """
+
+    def __init__(self, workspace: Workspace, tools: ToolSet | None, progress: Progress) -> None:
         self._workspace = workspace
         self._progress = progress
-        self._environment = dict(environment(workspace, tools))
-        self._command = _PulumiExecutable(tools.pulumi)
+        self._given_tools = tools
         self._selected: automation.Stack | None = None
-        # Cache the outputs of `up`, because fetching them again takes two more engine runs.
+        # Cache the outputs of `up`, because fetching them again can take another engine run.
         self._cached_outputs: automation.OutputMap | None = None
+
+    @cached_property
+    def tools(self) -> ToolSet:
+        """The Pulumi that runs the operations."""
+        return self._given_tools or ensure_tools(self._progress)
+
+    @cached_property
+    def _command(self) -> PulumiExecutable:
+        return PulumiExecutable(self.tools.pulumi)
 
     def create_stack(self) -> None:
         """Create the stack's state if it does not exist.
@@ -156,9 +165,11 @@ class Engine:
         """Like `outputs`, but returns an empty dict if nothing has been deployed."""
         if not self._stack_exists():
             return {}
-        with _as_stack_error():
-            outputs = self._cached_outputs or self._stack().outputs()
-        values = {name: output.value for name, output in outputs.items()}
+        if self._cached_outputs:
+            values = {name: output.value for name, output in self._cached_outputs.items()}
+        else:
+            roots = (each for each in self.resources() if each["type"] == _ROOT_TYPE)
+            values = plaintext(next(roots, {}).get("outputs") or {})
         # Programs in other languages export the component's summary as a single output.
         summary = values.get("rucket")
         return values | summary if isinstance(summary, dict) and "regions" in summary else values
@@ -166,6 +177,8 @@ class Engine:
     def resources(self) -> list[dict[str, Any]]:
         """Return the resources recorded in the state, with secrets decrypted."""
         self.require_stack()
+        if (resources := local_resources(self._workspace)) is not None:
+            return resources
         with _as_stack_error():
             deployment = self._stack().export_stack().deployment or {}
         return list(deployment.get("resources") or [])
@@ -285,11 +298,12 @@ class Engine:
         return self._selected
 
     def _options(self) -> automation.LocalWorkspaceOptions:
+        variables = dict(environment(self._workspace, self.tools))
         for variable in overriding_variables(self._workspace):
             os.environ.pop(variable, None)
         return automation.LocalWorkspaceOptions(
-            env_vars=self._environment,
-            pulumi_home=self._environment.get("PULUMI_HOME"),
+            env_vars=variables,
+            pulumi_home=variables.get("PULUMI_HOME"),
             pulumi_command=self._command,
         )
 

@@ -114,6 +114,7 @@ nav:
           - reference/settings.md
           - reference/stack-file.md
           - reference/stacks.md
+          - reference/stack-outputs.md
           - reference/python-api.md
           - reference/admin-api.md
       - Monitoring:

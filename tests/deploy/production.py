@@ -16,7 +16,7 @@ _BUCKET = "documents"
 
 def _client(outputs, region, user):
     found = outputs["regions"][region]
-    (key,) = found["users"][user]
+    (key,) = found["users"][user]["access_keys"]
     client = boto3.client(
         "s3",
         endpoint_url=found["endpoints"][0],

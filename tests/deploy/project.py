@@ -121,9 +121,9 @@ class Project:
         return answer
 
     def regions(self) -> dict[str, dict[str, Any]]:
-        """The outputs, secrets in clear."""
+        """The regions' outputs with their secrets, as `regions_in` returns them."""
         answer = self.run("outputs", extra={"SHOW_SECRETS": "1"})
-        return dict(json.loads(answer.out)["regions"])
+        return regions_in(answer.out)
 
     def s3(self, region: str) -> S3Client:
         """An S3 client of the region's root user."""
@@ -212,6 +212,15 @@ class Project:
                 process.kill()
             except psutil.NoSuchProcess:
                 continue
+
+
+def regions_in(printed: str) -> dict[str, dict[str, Any]]:
+    """Parse the regions that `outputs` has printed, and reduce each user to its access keys."""
+    regions = json.loads(printed)["regions"]
+    for outputs in regions.values():
+        for name, user in outputs.get("users", {}).items():
+            outputs["users"][name] = user["access_keys"]
+    return dict(regions)
 
 
 def s3_client(region: Mapping[str, Any], key: Mapping[str, str] | None = None) -> S3Client:

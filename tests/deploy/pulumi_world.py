@@ -87,7 +87,7 @@ class PulumiWorld:
         return found["Body"].read() == key.encode()
 
     def keys(self, region, user):
-        return self._outputs[region]["users"][user]
+        return self._outputs[region]["users"][user]["access_keys"]
 
     def add_key(self, region, user):
         found = self._outputs[region]

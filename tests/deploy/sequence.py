@@ -20,7 +20,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket_platform.wait import wait_until
-from tests.deploy.project import STACK, Project, Topology, s3_client
+from tests.deploy.project import STACK, Project, Topology, regions_in, s3_client
 from tests.support.terminal import Terminal
 
 REGION = "eu"
@@ -249,8 +249,7 @@ class Sequence:
         assert f"{STACK} is up to date" in preview.out, preview.all
 
     def _outputs(self) -> dict[str, Any]:
-        document = json.loads(self._terminal.type("SHOW_SECRETS=1 make -s outputs").out)
-        return dict(document["regions"][REGION])
+        return regions_in(self._terminal.type("SHOW_SECRETS=1 make -s outputs").out)[REGION]
 
     def _type(self, command: str) -> str:
         return self._terminal.type(command, timeout_s=COMMAND_TIMEOUT_S).all

@@ -5,7 +5,9 @@ import subprocess
 import sys
 
 import pytest
+from pydantic import TypeAdapter
 
+from rucket_platform import StackOutputs
 from rucket_platform.stacks.local_state import local_resources
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.workspace import Workspace
@@ -45,6 +47,9 @@ def test_an_application_keeps_working_through_a_rotation(project):
     assert old != new == last
     assert s3_client(project.regions()["eu"], new).list_buckets()["Buckets"] == []
     assert "running" in _rucketctl(project, "status")
+    printed = json.loads(_rucketctl(project, "outputs", "--show-secrets"))
+    assert printed == json.loads(project.pulumi("stack", "output", "-j", "--show-secrets").out)
+    assert TypeAdapter(StackOutputs).validate_python(printed, strict=True) == printed
     exported = json.loads(project.pulumi("stack", "export", "--show-secrets").out)
     decrypted = local_resources(Workspace(project.infra, project.state, STACK))
     assert plaintext(decrypted) == plaintext(exported["deployment"]["resources"])

@@ -195,7 +195,7 @@ def test_regions_that_had_data_go_on_until_they_join(project: Project) -> None:
         (one["nodes"][0]["geo_port"],) = free_ports(1)
     project.declare({"replicate": True, "regions": declared})
     taken_over = project.run("up")
-    after = json.loads(project.run("outputs", extra={"SHOW_SECRETS": "1"}).out)["regions"]
+    after = project.regions()
 
     assert after == before
     assert taken_over.out.count(".venv/bin/rucket geo join") == 2

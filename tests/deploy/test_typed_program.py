@@ -10,6 +10,7 @@ from tests.deploy.project import STACK, s3_client
 from tests.support.server import free_ports
 
 PROGRAM = """
+import pulumi
 from rucket_platform import Bucket, Node, Region, Stack, User, deploy
 
 def node(port, metrics_port, geo_port, **more):
@@ -24,7 +25,9 @@ eu = Region(
     users=[User(name="viewer", policy={{"Version": "2012-10-17", "Statement": [read]}})],
 )
 us = Region(name="us", nodes=[node(*ports[3:])])
-deploy(Stack(regions=[eu, us], replicate=True, data="delete"))
+outputs = deploy(Stack(regions=[eu, us], replicate=True, data="delete")).outputs
+viewer = outputs.apply(lambda found: found["regions"]["eu"]["users"]["viewer"])
+pulumi.export("key", viewer["access_keys"][-1])
 """
 
 
@@ -36,6 +39,7 @@ def test_a_typed_program_deploys_two_regions_with_a_restricted_user(project):
 
     regions = json.loads(project.pulumi("stack", "output", "regions", "--show-secrets", "-j").out)
     (key,) = regions["eu"]["users"]["viewer"]["access_keys"]
+    assert json.loads(project.pulumi("stack", "output", "key", "--show-secrets", "-j").out) == key
     s3_client(regions["eu"]).put_object(Bucket="photos", Key="a", Body=b"1")
     viewer = s3_client(regions["us"] | key)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pulumi
 
@@ -67,6 +67,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rucket_platform import topology
+    from rucket_platform.components.output_types import StackOutputs
     from rucket_platform.topology import Topology
 
 
@@ -158,6 +159,11 @@ class Deployment(pulumi.ComponentResource):
         self._guard_master_keys(removal_guard)
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
+
+    @property
+    def outputs(self) -> pulumi.Output[StackOutputs]:
+        """All outputs as one secret value, in the shape that `rucketctl outputs` prints."""
+        return cast("pulumi.Output[StackOutputs]", pulumi.Output.secret(self.stack_outputs))
 
     @property
     def stack_outputs(self) -> dict[str, Any]:

@@ -377,9 +377,9 @@ class Commands:
 
     def outputs(self, *, show_secrets: bool) -> int:
         """Print the outputs as one JSON object."""
-        deployment = read_outputs(self._engine.outputs())
-        ca_file = write_ca_file(deployment, self._workspace.ca_file)
-        document = as_json(deployment, show_secrets=show_secrets, ca_file=ca_file)
+        outputs = self._engine.outputs()
+        ca_file = write_ca_file(read_outputs(outputs), self._workspace.ca_file)
+        document = as_json(outputs, show_secrets=show_secrets, ca_file=ca_file)
         _print(json.dumps(document, indent=2))
         return 0
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.components.output_types import StackOutputs
 from rucket_platform.errors import StackError
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.substrates.pods import Pods
@@ -135,24 +136,31 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
 
 
 def as_json(
-    deployment: DeploymentOutputs, *, show_secrets: bool, ca_file: Path | None = None
+    outputs: Mapping[str, Any], *, show_secrets: bool, ca_file: Path | None = None
 ) -> dict[str, Any]:
-    """Convert the outputs to a JSON object.
+    """Return Rucket's part of the stack outputs, in the shape of `StackOutputs`.
 
     Args:
         show_secrets: Whether to include secrets instead of masking them.
         ca_file: The path of the CA certificate, if clients need it.
     """
-    common = {
-        "replicates": deployment.replicates or None,
-        "endpoint": deployment.endpoint,
-        "preferred_region": deployment.preferred_region,
-        "endpoint_has_public_certificate": deployment.endpoint_has_public_certificate,
-        "monitoring": dict(deployment.monitoring),
-        "authority_file": None if ca_file is None else str(ca_file),
+    # A program's own outputs are left out, because their secrets could not be masked.
+    found = {**outputs, "authority_file": ca_file and str(ca_file)}
+    document = {key: found[key] for key in StackOutputs.__annotations__ if found.get(key)}
+    if monitoring := document.get("monitoring"):
+        document["monitoring"] = {name: url for name, url in monitoring.items() if url}
+    return document if show_secrets else dict(_masked(document))
+
+
+def _masked(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_masked(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    return {
+        key: MASK if key == "secret_access_key" and isinstance(item, str) else _masked(item)
+        for key, item in value.items()
     }
-    regions = {region.name: _region_json(region, show_secrets) for region in deployment.regions}
-    return {key: value for key, value in common.items() if value} | {"regions": regions}
 
 
 def _region(name: str, body: Mapping[str, Any]) -> RegionOutputs:
@@ -175,27 +183,3 @@ def _user(name: str, body: Mapping[str, Any]) -> UserOutputs:
     return UserOutputs(
         name, tuple((str(key["access_key_id"]), str(key["secret_access_key"])) for key in keys)
     )
-
-
-def _region_json(region: RegionOutputs, show_secrets: bool) -> dict[str, Any]:  # noqa: FBT001
-    def secret(value: str) -> str:
-        return value if show_secrets else MASK
-
-    body: dict[str, Any] = {
-        "endpoints": list(region.endpoints),
-        "access_key_id": region.access_key_id,
-        "secret_access_key": secret(region.secret_access_key),
-        "metrics": list(region.metrics),
-        "s3_region": region.s3_region,
-    }
-    if region.consoles:
-        body["consoles"] = list(region.consoles)
-    if region.users:
-        body["users"] = {
-            user.name: [
-                {"access_key_id": key_id, "secret_access_key": secret(key)}
-                for key_id, key in user.access_keys
-            ]
-            for user in region.users
-        }
-    return body

@@ -28,11 +28,14 @@ _OUTPUT_TYPES: dict[str, dict[str, Any]] = {
         "canonical_id": _TEXT,
         "access_keys": {"type": "array", "items": {"$ref": f"#/types/{_MODULE}DeployedKey"}},
     },
+    "DeployedPods": dict.fromkeys(("namespace", "context"), _TEXT),
     "DeployedRegion": {
         **_KEY,
         **dict.fromkeys(("endpoints", "metrics", "consoles"), _TEXTS),
         **dict.fromkeys(("s3_region", "authority"), _TEXT),
         "users": _map_of("DeployedUser"),
+        "roles": {"type": "object", "additionalProperties": _TEXT},
+        "kubernetes": {"$ref": f"#/types/{_MODULE}DeployedPods"},
     },
 }
 

@@ -29,7 +29,7 @@ def test_up_prints_the_address_of_the_console():
     deployment = read_outputs({"regions": {"home": region}})
 
     assert "web console http://127.0.0.1:9080" in region_lines(deployment.regions[0], "local")[0]
-    assert as_json(deployment, show_secrets=True) == {"regions": {"home": region}}
+    assert as_json({"regions": {"home": region}}, show_secrets=True)["regions"]["home"] == region
 
 
 @pytest.mark.parametrize("port", [9001, 9002, 70000])

@@ -1,11 +1,17 @@
 """What people and programs are told of a region that several nodes serve."""
 
+import json
+import re
+
 import pytest
 
+import rucket_platform
 from rucket_platform.errors import StackError
+from rucket_platform.provider.schema.component_schema import component_types
 from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
 from rucket_platform.stacks.outputs import as_json, read_outputs
 from rucket_platform.targets.stack import target_of
+from tests.support.paths import REPOSITORY
 from tests.unit.platform.stacks.sample_outputs import ENDPOINTS, OUTPUTS
 
 ALONE = read_outputs({"regions": {"home": OUTPUTS}})
@@ -14,7 +20,9 @@ ALONE = read_outputs({"regions": {"home": OUTPUTS}})
 
 def test_programs_find_all_nodes_where_they_found_one() -> None:
     """The keys are those of a region of one node."""
-    assert as_json(ALONE, show_secrets=True) == {"regions": {"home": OUTPUTS}}
+    assert as_json({"regions": {"home": OUTPUTS}}, show_secrets=True) == {
+        "regions": {"home": OUTPUTS}
+    }
 
 
 def test_regions_that_replicate_are_one_deployment() -> None:
@@ -26,7 +34,10 @@ def test_regions_that_replicate_are_one_deployment() -> None:
 
     together, one_endpoint = deployment_lines(deployment)
 
-    assert as_json(deployment, show_secrets=True) == {**outputs, "regions": regions}
+    assert as_json({**outputs, "regions": regions}, show_secrets=True) == {
+        **outputs,
+        "regions": regions,
+    }
     assert together.startswith("regions eu and us replicate to each other")
     assert one_endpoint.endswith("http://127.0.0.1:9008")
     assert deployment_lines(ALONE) == []
@@ -103,3 +114,30 @@ def test_kits_ask_which_of_several_independent_regions_is_meant() -> None:
 
     with pytest.raises(StackError, match="several regions: eu, us"):
         target_of("local", apart)
+
+
+def test_the_command_prints_the_shape_of_programs_and_masks_every_secret():
+    keys = [{"access_key_id": "id", "secret_access_key": "hush"}]
+    users = {
+        name: {"canonical_id": "c", "access_keys": keys} for name in ("a", "secret_access_key")
+    }
+    outputs = {"regions": {"eu": {**OUTPUTS, "users": users, "roles": {"ci": "arn"}}}}
+    exported = {**outputs, "database_password": "hush"}
+
+    masked = json.dumps(as_json(exported, show_secrets=False))
+
+    assert as_json(exported, show_secrets=True) == outputs
+    assert masked == json.dumps(outputs).replace("hush", "********")
+
+
+@pytest.mark.parametrize(
+    "name", ["StackOutputs", "DeployedRegion", "DeployedUser", "DeployedKey", "DeployedPods"]
+)
+def test_the_types_the_reference_and_the_providers_schema_have_the_same_fields(name):
+    fields = getattr(rucket_platform, name).__annotations__.keys()
+    page = (REPOSITORY / "docs/reference/stack-outputs.md").read_text()
+    section = page.partition(f"## `{name}`")[2].partition("## ")[0]
+
+    assert set(re.findall(r"^\| `(\w+)`", section, re.MULTILINE)) == fields
+    if name != "StackOutputs":
+        assert component_types()[f"rucket:topology:{name}"]["properties"].keys() == fields

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 from pathlib import Path
 from typing import Any
@@ -95,7 +96,7 @@ def test_a_wrong_setting_is_named_before_anything_changes(project: Project) -> N
     refused = project.run("up", expect=1)
 
     place = "regions[0].buckets[1].cors.CORSRules[0].AllowedOrigins"
-    assert f"Pulumi.test.yaml: {place}: this field is missing" in refused.all
+    assert f"Pulumi.test.yaml:8: {place}: this field is missing" in refused.all
     assert project.processes() == []
 
 
@@ -109,3 +110,18 @@ def _example(path: Path) -> dict[str, Any]:
     (node,) = topology["regions"][0]["nodes"]
     node["port"], node["metrics_port"] = free_ports(2)
     return topology
+
+
+def test_all_mistakes_in_a_file_with_encrypted_values_are_named_with_their_lines(project):
+    buckets = [{"name": "photos", "compression": "gzip"}, {"name": "logs", "versioning": "On"}]
+    project.declare({"regions": [region("home", buckets=buckets)]})
+    project.pulumi("config", "set", "--secret", "token", "hush")
+
+    refused = project.run("preview", expect=1)
+
+    lines = (project.infra / "Pulumi.test.yaml").read_text().splitlines()
+    named = re.findall(r"Pulumi\.test\.yaml:(\d+): regions\[0\]\.buckets", refused.err)
+    assert sorted(lines[int(number) - 1].split()[-1].strip("'\"") for number in named) == [
+        "On",
+        "gzip",
+    ]

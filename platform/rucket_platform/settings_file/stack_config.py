@@ -18,7 +18,7 @@ from rucket_platform.settings_file.bucket_routing import read_routing
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings, read_limit
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.s3_documents import checking
-from rucket_platform.settings_file.stack_errors import topology_error
+from rucket_platform.settings_file.stack_errors import topology_errors
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.settings_file.top_level import (
     Declaration,
@@ -90,7 +90,7 @@ def read_topology(config: object) -> Topology:
     try:
         stack = declared.Stack.model_validate(config)
     except ValidationError as error:
-        raise topology_error(error) from None
+        raise topology_errors(error)[0] from None
     shared = _settings(stack.settings, "settings")
     default_bind = "0.0.0.0" if stack.hosts else "127.0.0.1"
     buckets, users = declared_buckets(stack), declared_users(stack)

@@ -27,14 +27,30 @@ _EXPECTED = {
 }
 
 
-def topology_error(error: ValidationError) -> TopologyError:
-    """Convert the first validation problem to a `TopologyError`.
+def topology_errors(error: ValidationError) -> list[TopologyError]:
+    """Convert the validation problems, starting with the unknown keys.
 
-    Unknown keys are reported first, because a misspelled key also causes a missing-key error.
+    A missing key is not reported if an unknown key is its misspelling.
     """
-    problem = min(error.errors(), key=lambda one: one["type"] != "extra_forbidden")
-    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in problem["loc"])
-    return TopologyError(path.removeprefix(".") or "rucket:topology", _reason(problem))
+    problems = sorted(error.errors(), key=lambda one: one["type"] != "extra_forbidden")
+    unknown = [one["loc"] for one in problems if one["type"] == "extra_forbidden"]
+    intended = {(*location[:-1], intended_key(location)) for location in unknown}
+    return [
+        TopologyError(_path(one["loc"]), _reason(one))
+        for one in problems
+        if one["type"] != "missing" or one["loc"] not in intended
+    ]
+
+
+def intended_key(location: tuple[int | str, ...]) -> str | None:
+    """Return the valid key that an unknown key resembles, if there is one."""
+    word = re.sub(r"\W", "_", str(location[-1]))
+    return next(iter(difflib.get_close_matches(word, _valid_keys(location), n=1)), None)
+
+
+def _path(location: tuple[int | str, ...]) -> str:
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
+    return path.removeprefix(".") or "rucket:topology"
 
 
 def _reason(problem: ErrorDetails) -> str:
@@ -60,11 +76,13 @@ def _reason(problem: ErrorDetails) -> str:
 
 
 def _unknown_key(location: tuple[int | str, ...]) -> str:
+    hint = f" (did you mean {key}?)" if (key := intended_key(location)) else ""
+    return f"this is not a valid key{hint}. The valid keys are {', '.join(_valid_keys(location))}"
+
+
+def _valid_keys(location: tuple[int | str, ...]) -> list[str]:
     parent = "".join("[]" if isinstance(part, int) else f".{part}" for part in location[:-1])
-    known = sorted(dict(sections())[parent.removeprefix(".")].model_fields)
-    similar = difflib.get_close_matches(re.sub(r"\W", "_", str(location[-1])), known, n=1)
-    hint = f" (did you mean {similar[0]}?)" if similar else ""
-    return f"this is not a valid key{hint}. The valid keys are {', '.join(known)}"
+    return sorted(dict(sections())[parent.removeprefix(".")].model_fields)
 
 
 def _describe_value(value: object, location: tuple[int | str, ...]) -> str:

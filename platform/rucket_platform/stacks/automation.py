@@ -22,6 +22,7 @@ from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_oper
 from rucket_platform.stacks.stack_file import engine_stack_file
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.toolchain import select_toolchain
+from rucket_platform.stacks.validation import check_stack_file, with_lines
 from rucket_platform.stacks.workspace import (
     Workspace,
     environment,
@@ -108,6 +109,7 @@ class Engine:
             PausedForRestore: The deployment stopped before the contents of an empty region.
             StackError: The deployment failed. The message names the resources and the reasons.
         """
+        check_stack_file(self._workspace)
         self.create_stack()
         if self._has_protected_resources():
             # The engine refuses their deletion only after the plan has been carried out.
@@ -124,6 +126,7 @@ class Engine:
         Raises:
             StackError: `up` would be refused. The message gives the reason.
         """
+        check_stack_file(self._workspace)
         self.create_stack()
         return self._run_operation(
             "previewing",
@@ -277,7 +280,7 @@ class Engine:
     def _failure(
         self, title: str, error: automation.CommandError, problems: list[str]
     ) -> StackError:
-        reasons = problems or [_error_message(error)]
+        reasons = with_lines(self._workspace, problems) or [_error_message(error)]
         return StackError(
             f"{title} {self._workspace.stack} failed:\n"
             + "\n".join(f"  {reason}" for reason in reasons)

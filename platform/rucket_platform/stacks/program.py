@@ -16,6 +16,7 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import RELEASE, release_name
 from rucket_platform.installation import server_command, state_directory
 from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.settings_file.stack_mistakes import INCOMPLETE, Mistakes, find_mistakes
 from rucket_platform.tools.dynamic_resources import patch_dill
 
 if TYPE_CHECKING:
@@ -54,7 +55,12 @@ def deploy_stack_file() -> None:
     try:
         deployment = _declare(stack_topology(), {}, (), None)
     except TopologyError as error:
-        pulumi.log.error(f"Pulumi.{pulumi.get_stack()}.yaml: {error}")
+        text = pulumi.runtime.config.get_config("rucket:topology")
+        mistakes = Mistakes(()) if text is None else find_mistakes(json.loads(text))
+        for each in mistakes.errors or [error]:
+            pulumi.log.error(f"Pulumi.{pulumi.get_stack()}.yaml: {each}")
+        if not mistakes.is_complete:
+            pulumi.log.error(INCOMPLETE)
         sys.exit(1)
     _export(deployment)
 

@@ -46,7 +46,7 @@ clients: .venv/installed ## Test a real server with boto3, aws, rclone, s3cmd, r
 
 .PHONY: opentofu-test
 opentofu-test: .venv/installed ## Test IAM with OpenTofu (OPENTOFU=a conda environment with opentofu and terraform-provider-aws)
-	@RUCKET_OPENTOFU="$(or $(OPENTOFU),$(error Set OPENTOFU to a conda environment. See docs/getting-started/clients.md))" $(PYTEST) tests/clients/opentofu/lifecycle.py
+	@RUCKET_OPENTOFU="$(or $(OPENTOFU),$(error Set OPENTOFU to a conda environment. See docs/getting-started/clients.md))" $(PYTEST) tests/clients/opentofu/lifecycle.py tests/clients/opentofu/team.py
 
 .PHONY: crash
 crash: .venv/installed ## Run kill -9 cycles against a real server (CYCLES=200 for a long run)

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
+
+import msgspec
 
 from rucket.model.errors import (
     MethodNotAllowed,
 )
-from rucket.model.messages.confirmation_messages import DeletionRequest
+from rucket.model.messages.confirmation_messages import NamedRequest
 from rucket.service.authorization.admin_actions import require_network
 from rucket.service.geo.serving.gate import gate_of
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM
+from rucket.wire.admin.sessions import Revocation
 from rucket.wire.http.request_target import (
     NO_PARAMETERS,
     RequestTarget,
@@ -88,7 +92,8 @@ class ManagementApis:
         if body is not NO_BODY:
             authorize()  # The permission may have been revoked while the body was arriving.
         handle = partial(self._admin.handle, exchange.scope, document)
-        return await serve_change(self._context, handle, _admin_deletion(exchange))
+        deleted = S3Response(status=204) if exchange.method == "DELETE" else None
+        return await serve_change(self._context, handle, _named_by(exchange, document), deleted)
 
     async def serve_minio(self, exchange: Exchange, path: str) -> S3Response:
         """Serves MinIO's admin API."""
@@ -129,13 +134,18 @@ class ManagementApis:
             self._context, exchange, target, NO_PARAMETERS, headers, requester, NO_BODY
         )
         handle = partial(iam.handle, request, self._context, form, authenticated.access_key_id)
-        return await serve_change(self._context, handle, iam.deletion_of(request, form))
+        return await serve_change(self._context, handle, *iam.named_by(request, form))
 
 
-def _admin_deletion(exchange: Exchange) -> tuple[DeletionRequest, S3Response] | None:
-    """Describes a deletion, whose path alternates between collections and names."""
-    segments = exchange.scope["path"].lower().split("/")[3:]
-    if exchange.method != "DELETE" or not segments[1:]:
+def _named_by(exchange: Exchange, document: bytes) -> NamedRequest | None:
+    """Describes an admin request, whose path alternates between collections and names."""
+    if exchange.method == "GET":
         return None
-    deletion = DeletionRequest("/".join(segments[::2]), "", frozenset(segments[1::2]))
-    return deletion, S3Response(status=204)
+    segments = exchange.scope["path"].lower().split("/")[3:]
+    names = segments[1::2]
+    if segments == ["sessions", "revoke"]:
+        with suppress(msgspec.DecodeError):  # The route reports the error.
+            selection = msgspec.json.decode(document, type=Revocation)
+            values = selection.access_key_id, selection.user, selection.role_arn
+            names = [each.lower().rpartition("/")[2] for each in values if each]
+    return NamedRequest("/".join(segments[::2]), "", frozenset(names))

@@ -21,7 +21,7 @@ from rucket.jobs.regions.withholding import Withholding
 from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.grant_order import DeliveryProgress, PendingChanges
 from rucket.model.messages.comparison_messages import Horizon
-from rucket.model.messages.confirmation_messages import DeletionRequest, UnconfirmedChange
+from rucket.model.messages.confirmation_messages import NamedRequest, UnconfirmedChange
 from rucket.model.messages.refetch_messages import CheckRequest, DataStatus
 from rucket.model.records import BucketInfo, PlacementChoice, StreamPosition, VersionName
 from rucket.ports.index import Table
@@ -318,7 +318,7 @@ KINDS_OF_NOTES = (
     _plain_kind(
         UNCONFIRMED[note_name("eu", "key/K") + ID],
         UnconfirmedChange(
-            "key/K", access_keys=("K",), deletion=DeletionRequest("Delete", "1", frozenset({"k"}))
+            "key/K", access_keys=("K",), deletion=NamedRequest("Delete", "1", frozenset({"k"}))
         ),
     ),
     _plain_kind(RECEIPT[ID], HLC >> 16),

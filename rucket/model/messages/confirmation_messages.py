@@ -9,22 +9,23 @@ from rucket.model.entities import EntityKey  # noqa: TC001 -- msgspec reads anno
 from rucket.model.records import Record
 
 
-class DeletionRequest(Record, frozen=True):
-    """Identifies a request that deletes something, so that its retries can be recognized.
+class NamedRequest(Record, frozen=True):
+    """Identifies a request by what it names, so that the retries of a deletion can be recognized.
 
     Attributes:
         account_id: The account of the requester. Empty for the admin API, which spans all accounts.
-        names: The values of the parameters that name the deleted thing.
+        names: The values of the parameters, in lower case.
     """
 
     action: str
     account_id: str
     names: frozenset[str]
 
-    def overlaps(self, other: DeletionRequest) -> bool:
-        """Returns whether one request may delete what the other names, such as a user's key."""
+    def overlaps(self, other: NamedRequest) -> bool:
+        """Returns whether two requests may concern the same thing, such as a user and its key."""
         accounts = {self.account_id, other.account_id} - {""}
-        return len(accounts) <= 1 and (self.names <= other.names or other.names <= self.names)
+        shared = self.names & other.names
+        return len(accounts) <= 1 and bool(shared) and shared in (self.names, other.names)
 
 
 class UnconfirmedChange(Record, frozen=True):
@@ -42,7 +43,7 @@ class UnconfirmedChange(Record, frozen=True):
     access_keys: tuple[str, ...] = ()
     entities: tuple[EntityKey, ...] = ()
     deleted_buckets: tuple[tuple[str, str], ...] = ()
-    deletion: DeletionRequest | None = None
+    deletion: NamedRequest | None = None
     due_ms: int = 0
 
 

@@ -117,6 +117,11 @@ class ConditionalWrite(Record, frozen=True):
 
 
 class WriteDecision(Record, frozen=True):
-    """The encoded outcome of a `ConditionalWrite`."""
+    """The encoded outcome of a `ConditionalWrite`.
+
+    Attributes:
+        last_deletions: see `rucket.service.geo.requests.lock_handover`.
+    """
 
     outcome: bytes
+    last_deletions: dict[str, int] = msgspec.field(default_factory=dict)

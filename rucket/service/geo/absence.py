@@ -25,6 +25,7 @@ from rucket.model.errors import (
     InvalidRequest,
     NoSuchBucket,
     OperatingError,
+    RegionRejectedError,
     S3Error,
 )
 from rucket.model.messages.absence_messages import AbsenceNotice
@@ -183,7 +184,7 @@ async def _check_absence(
 
 
 async def _find_responding(context: ServiceContext, notice: AbsenceNotice) -> tuple[str, ...]:
-    """Returns the regions that prevent a declaration, because they can commit a change."""
+    """Returns the regions that prevent a declaration, because they may have clients."""
     if notice.is_forced or not notice.is_away:
         return ()
     peers, barrier = _peers_of(context), Batch(context.settings.region, (), (BARRIER,))
@@ -191,7 +192,8 @@ async def _find_responding(context: ServiceContext, notice: AbsenceNotice) -> tu
 
     async def probe(name: str) -> None:
         with suppress(OperatingError):
-            await peers[name].ask(peers[name].region.send_changes, barrier)
+            with suppress(RegionRejectedError):  # A region with a wrong secret still serves.
+                await peers[name].ask(peers[name].region.send_changes, barrier)
             responding.append(name)
 
     await for_each_concurrently(context.tasks, notice.regions, probe, len(peers))

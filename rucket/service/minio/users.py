@@ -21,6 +21,9 @@ from rucket.model.errors import (
     NoSuchEntity,
     UserAlreadyExists,
 )
+from rucket.service.geo.progress.new_items import identity_item, key_item
+from rucket.service.geo.requests.change_kinds import Item
+from rucket.service.geo.requests.setting_changes import begin_change, note_unchanged
 from rucket.service.identity import iam
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.user_administration import (
@@ -122,12 +125,15 @@ async def put_access_key(context: ServiceContext, user: User, key: NewAccessKey)
     check_field("access_key_id", key_id)
     check_field("secret_access_key", key.secret_access_key)
     sealer = sealer_of(context.settings.sealing_key)
+    item = Item(key_item(key_id), identity_item(user.canonical_id))
     for _ in range(_ATTEMPTS_MAX):
         _refuse_foreign_key(context, key_id, user.name)
         keys = {each.access_key_id: each for each in iam.access_keys_of(context, user)}
         if key_id in keys:
             if hmac.compare_digest(sealer.open(keys[key_id]), key.secret_access_key):
+                note_unchanged(item.name)
                 return
+            await begin_change(item)
             with suppress(NoSuchEntity, NoSuchAccessKey):
                 await iam.remove_access_key(context, user, key_id)
         elif len(keys) >= ACCESS_KEYS_MAX:

@@ -64,7 +64,7 @@ def find_version(
         if wanted is None or matches_version(current[0], wanted):
             return current
     elif wanted is None:
-        return _newest_noncurrent(snapshot, bucket_id, key)
+        return newest_noncurrent(snapshot, bucket_id, key)
     assert wanted is not None
     row_key = _noncurrent_row_key(snapshot, bucket_id, key, wanted)
     return None if row_key is None else _version_at(snapshot, row_key)
@@ -190,7 +190,7 @@ def remove_version(transaction: Transaction, bucket_id: int, key: str, removed: 
     if statistics.versioning and (is_current or metadata.is_delete_marker):
         newest = None
         if is_current or transaction.get(Table.OBJECTS, object_row_key(bucket_id, key)) is None:
-            newest = _newest_noncurrent(transaction, bucket_id, key)
+            newest = newest_noncurrent(transaction, bucket_id, key)
         if newest is not None and not newest[0].is_delete_marker:
             _remove_noncurrent(transaction, bucket_id, key, newest[0], counts)
             _put_current(transaction, bucket_id, key, newest, counts)
@@ -319,7 +319,8 @@ def _version_at(snapshot: Snapshot, row_key: bytes) -> Version | None:
     return None if row is None else decode_version(*row)
 
 
-def _newest_noncurrent(snapshot: Snapshot, bucket_id: int, key: str) -> Version | None:
+def newest_noncurrent(snapshot: Snapshot, bucket_id: int, key: str) -> Version | None:
+    """Returns the newest version or delete marker of a key that is not its current object."""
     prefix = versions_prefix(bucket_id, key)
     newest = snapshot.scan(Table.OBJECT_VERSIONS, prefix, prefix_end(prefix), 1)
     return _version_at(snapshot, newest[0][0]) if newest else None

@@ -26,7 +26,7 @@ from rucket.model.errors import (
     S3Error,
     ValidationError,
 )
-from rucket.model.messages.confirmation_messages import DeletionRequest
+from rucket.model.messages.confirmation_messages import NamedRequest
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.iam import (
     absent_features,
@@ -151,16 +151,17 @@ async def handle(
     return _success(request, call.action, await operation.run(call))
 
 
-def deletion_of(
+def named_by(
     request: S3Request, form: Mapping[str, str]
-) -> tuple[DeletionRequest, S3Response] | None:
-    """Describes a request that deletes something, with its response for a success."""
+) -> tuple[NamedRequest | None, S3Response | None]:
+    """Returns what a request names unless it only reads, and the response of a deletion."""
     action = operation_of(form)
-    if not action.startswith(("Delete", "Detach", "Remove")):
-        return None
+    if action not in IAM_OPERATIONS or action.startswith(("Get", "List", "Simulate")):
+        return None, None
     names = frozenset(form[name].lower() for name in form if name not in _COMMON_PARAMETERS)
-    deletion = DeletionRequest(action, request.requester.account_id, names)
-    return (deletion, _success(request, action, {})) if names else None
+    is_deletion = action.startswith(("Delete", "Detach", "Remove"))
+    named = NamedRequest(action, request.requester.account_id, names)
+    return named, _success(request, action, {}) if is_deletion else None
 
 
 def _success(request: S3Request, action: str, value: Value) -> S3Response:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
-from rucket.model.messages.confirmation_messages import DeletionRequest
+from rucket.model.messages.confirmation_messages import NamedRequest
 from rucket.service.authorization.admin_actions import is_in_root_account, require_network
 from rucket.service.authorization.decision import Decision, Reason
 from rucket.service.context import signing_regions
@@ -132,7 +132,8 @@ class MinioApi:
             exchange.form = audit_parameters
             call = AdminCall(request, context, body, audit_parameters)
             run = partial(_run, exchange, route, call)
-            response = await serve_change(context, run, _deletion_of(exchange, route, request))
+            deleted = S3Response(status=route.status) if exchange.method == "DELETE" else None
+            response = await serve_change(context, run, _named_by(exchange, request), deleted)
             if not route.encrypts or response.status != route.status or not response.body:
                 return response
             assert isinstance(response.body, bytes), "the result is a document"
@@ -171,14 +172,11 @@ def _refusal(exchange: Exchange, error: MinioError) -> S3Response:
     return error_response(error, exchange.request_id)
 
 
-def _deletion_of(
-    exchange: Exchange, route: Route, request: S3Request
-) -> tuple[DeletionRequest, S3Response] | None:
-    names = frozenset(value.lower() for _, value in request.query.pairs)
-    if exchange.method != "DELETE" or not names:
+def _named_by(exchange: Exchange, request: S3Request) -> NamedRequest | None:
+    if exchange.method == "GET":
         return None
-    deletion = DeletionRequest(exchange.scope["path"], request.requester.account_id, names)
-    return deletion, S3Response(status=route.status)
+    names = frozenset(value.lower() for _, value in request.query.pairs)
+    return NamedRequest(exchange.scope["path"], request.requester.account_id, names)
 
 
 def _route_of(method: str, path: str) -> Route:

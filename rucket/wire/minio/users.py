@@ -12,8 +12,7 @@ import msgspec
 
 from rucket.model.errors import DeleteConflict, NoSuchAccessKey, NoSuchEntity, NoSuchUser
 from rucket.service.authorization.admin_actions import decide_admin_action
-from rucket.service.geo.progress.new_items import key_item
-from rucket.service.geo.requests.setting_changes import begin_withdrawal, note_unchanged
+from rucket.service.geo.requests.setting_changes import begin_withdrawal
 from rucket.service.identity import iam, service_keys
 from rucket.service.identity.user_administration import NewAccessKey
 from rucket.service.minio import users
@@ -108,7 +107,6 @@ async def _add(call: AdminCall) -> None:
     if changes_status and not is_enabled:
         await users.set_user_disabled(call.context, user.user, is_disabled=True)
     await users.put_access_key(call.context, user.user, NewAccessKey(name, payload.secret_key))
-    note_unchanged(key_item(name))  # The retry of a replacement finds the new secret.
     if changes_status and is_enabled:
         await _enable(call, user)
 

@@ -56,7 +56,7 @@ async def report_dependency(
     own = await list_unsent_writes(context, open_log, scope, query.regions)
     dependency = await local_dependency(context, scope, own, query.unsent)
     if context.index.read(PAUSED[JobName.REGION_REPLICATION].exists):
-        return BatchResponse(())
+        return BatchResponse((), unsent=own)
     return BatchResponse((), dependency=dependency, unsent=own)
 
 

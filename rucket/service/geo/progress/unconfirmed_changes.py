@@ -24,7 +24,7 @@ from rucket.state.notes import Note, packed, unsigned
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
 
-    from rucket.model.messages.confirmation_messages import DeletionRequest
+    from rucket.model.messages.confirmation_messages import NamedRequest
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.state.changes import Change
@@ -85,12 +85,12 @@ def count_unconfirmed_items(snapshot: Snapshot, region: str) -> int:
     return len({each.item for _, each in unconfirmed_changes(snapshot, region) if not each.due_ms})
 
 
-def has_receipt(snapshot: Snapshot, deletion: DeletionRequest, now_ms: int) -> bool:
+def has_receipt(snapshot: Snapshot, deletion: NamedRequest, now_ms: int) -> bool:
     """Returns whether a deletion was confirmed after its client had received an error."""
     return now_ms - _receipt(deletion).read(snapshot) < RECEIPT_LIFETIME_MS
 
 
-def _receipt(deletion: DeletionRequest) -> Note[int, int]:
+def _receipt(deletion: NamedRequest) -> Note[int, int]:
     encoded = msgspec.msgpack.encode((deletion.action, deletion.account_id, sorted(deletion.names)))
     return RECEIPT[hashlib.blake2b(encoded, digest_size=_DIGEST_SIZE_BYTES).digest()]
 
@@ -100,8 +100,8 @@ async def update_changes(
     *,
     stored: Mapping[bytes, UnconfirmedChange] | None = None,
     deleted: Iterable[bytes] = (),
-    unreported: Collection[DeletionRequest] = (),
-    reported: DeletionRequest | None = None,
+    unreported: Collection[NamedRequest] = (),
+    reported: NamedRequest | None = None,
 ) -> None:
     """Stores and deletes notes, in an order that is safe to interrupt.
 

@@ -10,7 +10,9 @@ from rucket.model.buckets.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
 from rucket.model.feature_versions import HOME_DECISIONS_VERSION
 from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
+from rucket.service.geo.progress.new_items import bucket_item
 from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.requests.setting_changes import note_unchanged
 from rucket.service.node_versions import require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 
@@ -73,6 +75,13 @@ async def set_bucket_placement(
         for field in change.__struct_fields__
         if (value := getattr(change, field)) is not None
     }
-    changed = msgspec.structs.replace(placement_of(bucket), **updates)
-    await put_configuration(context, bucket, PLACEMENT, encode_configuration(changed))
+    placement = placement_of(bucket)
+    current = msgspec.structs.replace(
+        placement, home_region=placement.home_region or bucket.home_region
+    )
+    if msgspec.structs.replace(current, **updates) == current:
+        note_unchanged(bucket_item(name))  # A new timestamp would look like a move of the home.
+    else:
+        document = encode_configuration(msgspec.structs.replace(placement, **updates))
+        await put_configuration(context, bucket, PLACEMENT, document)
     return view_placement(context, name)

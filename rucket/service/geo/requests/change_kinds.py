@@ -8,12 +8,13 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.entities import Entity
 from rucket.service.geo.progress.new_items import bucket_item, identity_item, key_item
 from rucket.state import commands
-from rucket.state.access.access_effects import revokes
+from rucket.state.access.access_effects import ENTITY_EFFECTS, revokes
 from rucket.state.access.repetitions import is_same_value
 from rucket.state.credentials.service_keys import (
     DISABLED_BY,
@@ -212,9 +213,16 @@ def _effect_of_writes(snapshot: Snapshot, writes: Iterable[EntityWrite]) -> Effe
     deleted = {_item_of(each.key) for each, kind in found.items() if _deletes(each, kind)}
     if deleted:
         return Effect(Kind.WITHDRAWAL, frozenset(deleted))
+    if Kind.WITHDRAWAL in found.values():  # A description must not keep a key from being disabled.
+        found = {each: kind for each, kind in found.items() if not _is_descriptive(each)}
     kind = max(found.values(), default=Kind.UNCHANGED)
     items = frozenset(_item_of(write.key) for write in found if found[write] is kind)
     return Effect(max(kind, Kind.CREATION) if created else kind, items, frozenset(created))
+
+
+def _is_descriptive(write: EntityWrite) -> bool:
+    is_recorded = write.key.kind in RECORDED_KINDS
+    return is_recorded and ENTITY_EFFECTS[write.key.kind] is AccessEffect.NONE
 
 
 def _creates(snapshot: Snapshot, write: EntityWrite) -> bool:

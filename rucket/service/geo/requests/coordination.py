@@ -14,6 +14,7 @@ import msgspec
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
+    CommitUnknownError,
     ServiceUnavailable,
 )
 from rucket.model.feature_versions import HOME_DECISIONS_VERSION
@@ -29,7 +30,8 @@ from rucket.service.geo.requests.expiry_cancellation import (
 )
 from rucket.service.geo.requests.grant_dependencies import GrantDependencies
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites, KeyCommand, refs_of
-from rucket.service.geo.requests.key_sync import KeySync
+from rucket.service.geo.requests.key_sync import KeySync, StillReplicatingError
+from rucket.service.geo.requests.lock_handover import LockHandover
 from rucket.service.geo.requests.object_fetches import ObjectFetches
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.requests.setting_changes import SettingChanges
@@ -44,7 +46,7 @@ from rucket.state.commands import (
     RenameObject,
     WriteCondition,
 )
-from rucket.state.outcomes import Rejected
+from rucket.state.outcomes import Committed, Rejected
 from rucket.state.rows import find_bucket
 from rucket.state.versions.blind_deletions import is_unconditional_removal
 from rucket.state.versions.home_leases import NOT_HOME
@@ -124,7 +126,7 @@ class RegionCoordinator(Commits):
                 return _UNKNOWN_IMPORT
             command = msgspec.structs.replace(command, version=version)
         if is_conditional and self._needs_home(bucket, has_client_condition=has_client_condition):
-            return await self._commit_at_home(bucket, command)
+            return await self._take_over(bucket, command)
         if isinstance(command, DeleteObject):
             return await self._delete(bucket, command)
         return await context.commits.commit(command)
@@ -143,7 +145,26 @@ class RegionCoordinator(Commits):
             lambda snapshot: regions_behind(snapshot, homes, HOME_DECISIONS_VERSION)
         )
 
-    async def _commit_at_home(self, bucket: BucketInfo, command: KeyCommand) -> Record:
+    async def _take_over(self, bucket: BucketInfo, command: KeyCommand) -> Record:
+        """Commits a conditional write. One that takes a lock follows the lock's last holder."""
+        if isinstance(command, DeleteObject | RenameObject) or not command.condition.if_none_match:
+            return await self._commit_at_home(bucket, command, None)
+        handover = LockHandover(self._context, self.keys, bucket, command.key)
+        try:
+            await handover.prepare()
+        except StillReplicatingError as error:
+            return Rejected(ServiceUnavailable.code, f"{error} Nothing was written. Try again.")
+        outcome = await self._commit_at_home(bucket, command, handover)
+        if isinstance(outcome, Committed):
+            try:
+                await handover.follow(await handover.known_deletions())
+            except StillReplicatingError as error:
+                raise CommitUnknownError(f"a conditional write was committed. {error}") from error
+        return outcome
+
+    async def _commit_at_home(
+        self, bucket: BucketInfo, command: KeyCommand, handover: LockHandover | None
+    ) -> Record:
         """Commits a conditional write, and follows the home if the attempt reveals a move."""
         context, tried = self._context, set[str]()
         while (name := home_of(context.settings, bucket)) not in tried:
@@ -151,7 +172,7 @@ class RegionCoordinator(Commits):
             if (home := self.keys.peers.get(name)) is None:
                 outcome = await self.decisions.commit(command)
             else:
-                outcome = await self._delegated.commit(home, bucket, command)
+                outcome = await self._delegated.commit(home, bucket, command, handover)
             if outcome != NOT_HOME:
                 return outcome
             found = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))

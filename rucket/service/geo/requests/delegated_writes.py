@@ -64,6 +64,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.service.geo.requests.home_decisions import KeyCommand
     from rucket.service.geo.requests.key_sync import KeySync
+    from rucket.service.geo.requests.lock_handover import LockHandover
     from rucket.service.geo.requests.winner_delivery import WinnerDelivery
     from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.service.geo.sending.peers import Peer
@@ -90,7 +91,9 @@ class DelegatedWrites:
         self._keys = keys
         self._delivery = delivery
 
-    async def commit(self, home: Peer, bucket: BucketInfo, command: KeyCommand) -> Record:
+    async def commit(
+        self, home: Peer, bucket: BucketInfo, command: KeyCommand, handover: LockHandover | None
+    ) -> Record:
         """Commits a command in the home region, and returns once its effect is visible here.
 
         Raises:
@@ -131,6 +134,8 @@ class DelegatedWrites:
                 if is_delivered_by_sender(bucket, write.version):
                     others = (each for each in self._keys.peers.values() if each is not home)
                     await self._delivery.deliver(others, bucket, command, outcome)
+                if handover is not None:
+                    await handover.follow(decision.last_deletions)
                 return outcome
         except OperatingError as error:
             raise CommitUnknownError(

@@ -42,6 +42,7 @@ from rucket.service.geo.progress.watermarks import received_position
 from rucket.service.geo.receiving.incoming import IncomingChanges, upload_name
 from rucket.service.geo.receiving.move_guard import has_replacement
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S, StillReplicatingError
+from rucket.service.geo.requests.lock_handover import last_deletions
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.requests.required_regions import ask_required
 from rucket.service.geo.requests.winner_delivery import ask_each
@@ -188,7 +189,8 @@ class HomeRegionWrites:
             outcome = await self.commit(msgspec.structs.replace(command, placement_group=group))
         else:
             outcome = await self.commit(command)
-        return WriteDecision(encode_outcome(outcome))  # type: ignore[arg-type]
+        changes = await context.index.look_up(last_deletions, bucket, command.key)
+        return WriteDecision(encode_outcome(outcome), changes)  # type: ignore[arg-type]
 
     async def _write_version(
         self, command: PutObject | CompleteMultipartUpload, sent: SentVersion, *, delivers: bool

@@ -43,7 +43,7 @@ from rucket.service.region_support import regions_behind
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from rucket.model.messages.confirmation_messages import DeletionRequest
+    from rucket.model.messages.confirmation_messages import NamedRequest
     from rucket.service.context import ServiceContext
     from rucket.service.geo.requests.setting_delivery import SettingDelivery
     from rucket.service.geo.sending.peers import Peer
@@ -63,7 +63,8 @@ class RequestConfirmation:
     """The state of one request.
 
     Args:
-        deletion: Set if the request deletes something that it names.
+        named: What the request names, unless it only reads.
+        is_deletion: Whether the request deletes what it names.
 
     Attributes:
         is_withdrawing: Whether the request has withdrawn access. Its further commands complete that
@@ -75,12 +76,15 @@ class RequestConfirmation:
         context: ServiceContext,
         delivery: SettingDelivery,
         peers: Sequence[Peer],
-        deletion: DeletionRequest | None,
+        named: NamedRequest | None,
+        *,
+        is_deletion: bool,
     ) -> None:
         self._context = context
         self._delivery = delivery
         self._peers = peers
-        self._deletion = deletion
+        self._named = named
+        self._deletion = named if is_deletion else None
         self._is_probed = False
         self._failed: dict[str, OperatingError] = {}
         self.is_withdrawing = False
@@ -212,7 +216,7 @@ class RequestConfirmation:
         """Delivers the request's changes, and the unconfirmed changes to the same items.
 
         Args:
-            is_missing: Whether the request has not found what it was meant to delete.
+            is_missing: Whether the request has not found what it names.
 
         Returns:
             Whether the request is the retry of a deletion whose client has not seen a success.
@@ -257,11 +261,12 @@ class RequestConfirmation:
         found: Changes = {}
         for item in self._changed | self._repeated:
             found |= self._stored(region, item.name)
-        if is_missing and (deletion := self._deletion) is not None:
+        # The absent region may still honor the name, even if a new item has taken it here.
+        if (is_missing or self.is_withdrawing) and (named := self._named) is not None:
             found |= {
                 name: change
                 for name, change in self._stored(region, None).items()
-                if change.deletion is not None and change.deletion.overlaps(deletion)
+                if change.deletion is not None and change.deletion.overlaps(named)
             }
         return found
 

@@ -35,7 +35,7 @@ from rucket.state.rows import find_bucket
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Sequence
 
-    from rucket.model.messages.confirmation_messages import DeletionRequest
+    from rucket.model.messages.confirmation_messages import NamedRequest
     from rucket.model.records import Record
     from rucket.model.setting_requests import Dependencies
     from rucket.ports.index import Snapshot
@@ -68,6 +68,12 @@ def begin_withdrawal() -> None:
         request.confirmation.is_withdrawing = True
 
 
+async def begin_change(item: Item) -> None:
+    """Refuses the current request during an outage, although its first command is a withdrawal."""
+    if (request := _current_request()) is not None and not request.confirmation.is_withdrawing:
+        await request.confirmation.admit(Effect(Kind.CHANGE, frozenset({item})))
+
+
 def note_unchanged(item: str) -> None:
     """Reports that the current request has found an item in the requested state."""
     if (request := _current_request()) is not None:
@@ -89,12 +95,19 @@ class SettingChanges:
         self._delivery = SettingDelivery(context, outgoing)
         self._peers = peers
 
+    def has_joined_peers(self) -> bool:
+        """Returns whether any other region shares this region's buckets and identities."""
+        regions = self._context.settings.other_regions
+        return self._context.index.read(lambda snapshot: has_joined_peers(snapshot, regions))
+
     @asynccontextmanager
     async def one_change(
-        self, deletion: DeletionRequest | None = None
+        self, named: NamedRequest | None = None, *, is_deletion: bool = False
     ) -> AsyncIterator[RequestConfirmation]:
         """Delivers the commands of a block together when it ends, even if it fails halfway."""
-        confirmation = RequestConfirmation(self._context, self._delivery, self._peers, deletion)
+        confirmation = RequestConfirmation(
+            self._context, self._delivery, self._peers, named, is_deletion=is_deletion
+        )
         token = _REQUEST.set(_Request(confirmation))
         try:
             yield confirmation
@@ -114,9 +127,7 @@ class SettingChanges:
             ServiceUnavailable: A region does not confirm. The message says what has happened.
         """
         context = self._context
-        if not context.index.read(
-            lambda snapshot: has_joined_peers(snapshot, context.settings.other_regions)
-        ):
+        if not self.has_joined_peers():
             return await context.commits.commit(command)
         if (request := _current_request()) is None:
             async with self.one_change():

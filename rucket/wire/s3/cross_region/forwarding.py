@@ -64,7 +64,9 @@ async def buffer_body(
 def region_unreachable_error(region: str) -> ServiceUnavailable:
     """Returns the error to send when a required region did not respond."""
     return ServiceUnavailable(
-        f"This request depends on region {region}, which is unreachable. Try again later."
+        f"This request depends on region {region}, which is unreachable. It has changed nothing "
+        "unless the outage began during the request. Try again later. If that region is down and "
+        f"has no clients, an operator can run `rucket geo away {region}`."
     )
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from rucket.model.buckets.configurations import Tag, Tagging, TagSet
 from rucket.model.errors import AccessDenied, BucketNotEmpty, InvalidArgument
-from rucket.model.messages.confirmation_messages import DeletionRequest
+from rucket.model.messages.confirmation_messages import NamedRequest
 from rucket.model.names import BUCKET_ARN_PREFIX, REGION_NAME
 from rucket.service.authorization.decision import (
     OBJECT_WRITER,
@@ -104,9 +104,9 @@ async def delete_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     """Removes an empty bucket."""
     assert request.bucket is not None
     owner = request.requester.account_id or "anonymous"
-    deletion = DeletionRequest("DeleteBucket", owner, frozenset({request.bucket}))
+    deletion = NamedRequest("DeleteBucket", owner, frozenset({request.bucket}))
     run = partial(_delete_bucket, request, context)
-    return await serve_change(context, run, (deletion, S3Response(status=204)))
+    return await serve_change(context, run, deletion, S3Response(status=204))
 
 
 async def _delete_bucket(request: S3Request, context: ServiceContext) -> S3Response:

@@ -11,6 +11,7 @@ import msgspec
 
 from rucket.model.buckets.configurations import (
     ACL,
+    LIFECYCLE,
     BucketLoggingStatus,
     CorsConfiguration,
     Grantee,
@@ -21,6 +22,7 @@ from rucket.model.buckets.configurations import (
     TargetGrant,
     TargetGrants,
     WebsiteConfiguration,
+    find_configuration,
 )
 from rucket.model.errors import (
     InvalidBucketAclWithObjectOwnership,
@@ -42,6 +44,7 @@ from rucket.validation.lifecycle import check_lifecycle_rules
 from rucket.validation.website import check_website_rules
 from rucket.wire.s3.protocol.access_control import read_grant
 from rucket.wire.s3.validation.log_targets import acl_of_logs, find_target
+from rucket.wire.s3.validation.rule_ids import with_ids
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -137,13 +140,10 @@ def check_lifecycle(
     """Checks that each lifecycle rule has an action and a filter. Assigns an ID to each rule that
     lacks one.
     """
-    del bucket
     check_lifecycle_rules(context.settings.offers_storage_class, lifecycle)
+    stored = find_configuration(bucket, LIFECYCLE, LifecycleConfiguration)
     return LifecycleConfiguration(
-        rule=tuple(
-            msgspec.structs.replace(rule, id=rule.id or context.random.token_bytes(12).hex())
-            for rule in lifecycle.rule
-        )
+        rule=with_ids(context, lifecycle.rule, stored.rule if stored else ())
     )
 
 

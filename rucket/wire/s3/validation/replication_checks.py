@@ -24,6 +24,7 @@ from rucket.service.identity.users import account_id_of
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.validation.replication import check_replication_rules
+from rucket.wire.s3.validation.rule_ids import with_ids
 
 if TYPE_CHECKING:
     from rucket.model.buckets.replication import (
@@ -33,8 +34,6 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-
-_ID_SIZE_BYTES = 12
 
 
 def check_replication(
@@ -55,29 +54,9 @@ def check_replication(
     with context.index.snapshot() as snapshot:
         for rule in configuration.rule:
             _check_destination(context, snapshot, bucket, rule.destination)
-    return _with_ids(configuration, bucket, context)
-
-
-def _with_ids(
-    configuration: ReplicationConfiguration, bucket: BucketInfo, context: ServiceContext
-) -> ReplicationConfiguration:
-    """Adds the missing IDs. An unchanged rule keeps its ID, so repeating it changes nothing."""
     stored = find_configuration(bucket, REPLICATION, StoredReplication)
-    taken = {rule.id for rule in configuration.rule}
-    known = {
-        msgspec.structs.replace(rule, id=None): rule.id
-        for rule in (() if stored is None else stored.configuration.rule)
-        if rule.id not in taken
-    }
-    rules = []
-    for rule in configuration.rule:
-        rule_id = (
-            rule.id
-            or known.pop(msgspec.structs.replace(rule, id=None), None)
-            or context.random.token_bytes(_ID_SIZE_BYTES).hex()
-        )
-        rules.append(msgspec.structs.replace(rule, id=rule_id))
-    return msgspec.structs.replace(configuration, rule=tuple(rules))
+    rules = with_ids(context, configuration.rule, stored.configuration.rule if stored else ())
+    return msgspec.structs.replace(configuration, rule=rules)
 
 
 def _check_destination(

@@ -2,14 +2,20 @@
 
 import asyncio
 import json
+from base64 import b64encode
+from hashlib import md5
 
 import pytest
 
 from rucket.jobs.regions.confirmations import Confirmations
-from rucket.model.errors import CommitUnknownError, RegionRejectedError
+from rucket.model.errors import CommitUnknownError, RegionRejectedError, ServiceUnavailable
 from rucket.ports.jobs import JobName
 from rucket.service.geo.progress.stream_notes import AWAY
 from rucket.service.geo.progress.unconfirmed_changes import count_unconfirmed_items
+from rucket.service.identity.iam import find_iam_user
+from rucket.service.identity.user_administration import NewAccessKey
+from rucket.service.minio.users import put_access_key
+from rucket.service.sessions.key_rotation import SessionKeys
 from rucket.state import commands
 from rucket.state.changes import BucketChange
 from rucket.state.job_controls import pause_job
@@ -65,6 +71,7 @@ async def deployment(sites, *names):
     await regions[0].iam.CreateRole(**ROLE, AssumeRolePolicyDocument=TRUST)
     await regions[0].do("POST /_admin/v1/users", json.dumps({"name": "tenant"}))
     await regions[0].do("PUT /site?policy", public("open"))
+    await regions[0].context.singleton(SessionKeys).current()
     await meet(*regions)
     return regions, key
 
@@ -156,6 +163,11 @@ OTHER_WITHDRAWALS = {
     "role": iam("DeleteRole", **ROLE),
     "account": http("DELETE /_admin/v1/users/tenant"),
     "disabled account": http("PATCH /_admin/v1/users/tenant", '{"disabled": true}'),
+    "disabled account with a new name": http(
+        "PATCH /_admin/v1/users/tenant", '{"disabled": true, "display_name": "Leaked"}'
+    ),
+    "all sessions": http("POST /_admin/v1/sessions/revoke", '{"all": true}'),
+    "sessions of a user": http("POST /_admin/v1/sessions/revoke", '{"user": "tenant"}'),
     "public access block": http("PUT /site?publicAccessBlock", block()),
 }
 ALL_WITHDRAWALS = WITHDRAWALS | OTHER_WITHDRAWALS
@@ -203,6 +215,67 @@ async def test_only_related_deletions_share_an_unconfirmed_deletion(sites):
     assert await WITHDRAWALS["IAM key"](eu, key) == 503
     assert await eu.iam.error_of("DeleteUser", **APP) == UNAVAILABLE
     assert await eu.iam.error_of("DeleteUser", UserName="nobody") == "NoSuchEntity"
+
+
+@pytest.mark.parametrize(
+    ("deletion", "other"),
+    [
+        ("IAM key", "inactive key"),
+        ("MinIO user", "disabled MinIO user"),
+        ("account", "disabled account"),
+        ("account", "sessions of a user"),
+    ],
+)
+async def test_no_withdrawal_reports_an_item_as_missing_whose_deletion_is_unconfirmed(
+    sites, deletion, other
+):
+    (eu, us), key = await deployment(sites)
+    await cut(eu, us)
+    await ALL_WITHDRAWALS[deletion](eu, key)
+
+    assert await ALL_WITHDRAWALS[other](eu, key) == 503
+
+
+async def test_a_new_item_does_not_hide_the_unconfirmed_deletion_of_its_name(sites):
+    (eu, us), key = await deployment(sites)
+    await cut(eu, us)
+    await OTHER_WITHDRAWALS["role"](eu, key)
+    await eu.iam.CreateRole(**ROLE, AssumeRolePolicyDocument=TRUST)
+
+    assert await OTHER_WITHDRAWALS["role"](eu, key) == 503
+
+
+async def test_a_refused_replacement_of_a_secret_keeps_the_old_secret(sites):
+    (eu, us), key = await deployment(sites)
+    await cut(eu, us)
+    user = find_iam_user(
+        eu.context, (await eu.iam.GetUser(**APP))["User"]["Arn"].split(":")[4], "app"
+    )
+
+    with pytest.raises(ServiceUnavailable):
+        async with eu.context.commits.settings.one_change():
+            await put_access_key(eu.context, user, NewAccessKey(key[0], "another-secret"))
+    assert await eu.readable(key) == BOTH
+
+
+async def test_rules_without_ids_can_be_stored_again(sites):
+    eu, us = await gateways(sites)
+    rule = "<Status>Enabled</Status><Filter/><Expiration><Days>9</Days></Expiration>"
+    rules = f"<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>"
+    digest = b64encode(md5(rules.encode(), usedforsecurity=False).digest()).decode()
+    await eu.do("PUT /site?lifecycle", rules, content_md5=digest)
+    await cut(eu, us)
+
+    await eu.do("PUT /site?lifecycle", rules, content_md5=digest)
+
+
+async def test_storing_the_current_home_again_moves_nothing(sites):
+    eu, us = await gateways(sites)
+    await cut(eu, us)
+    before = log_of(eu)
+    await eu.do("PUT /_geo/buckets/site", '{"home_region": "eu"}')
+
+    assert log_of(eu) == before
 
 
 async def test_a_retry_in_a_third_region_gets_503_too(sites):

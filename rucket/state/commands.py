@@ -689,7 +689,7 @@ class MergeRemoval(Record, frozen=True, tag=27):
     `version` is `NULL_VERSION` for objects in an unversioned bucket.
 
     `overtakes` is set if earlier writes of the deleting region may still be in transit
-    (`rucket.state.versions.overtaking_deletions`). It is ignored below cluster version 10.
+    (`rucket.state.rules.overtaking_deletions`). It is ignored below cluster version 10.
     """
 
     commit_id: Id

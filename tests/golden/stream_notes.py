@@ -33,7 +33,7 @@ from rucket.service.geo.comparison import notes as comparison
 from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order, restored_region
 from rucket.service.geo.permissions.reported_positions import REPORTED, was_reported
-from rucket.service.geo.progress import pending, status, watermarks
+from rucket.service.geo.progress import kept_data, pending, status, watermarks
 from rucket.service.geo.progress.backlog import BacklogMeter
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.new_items import NEW_ITEM, note_name
@@ -49,7 +49,6 @@ from rucket.service.geo.progress.stream_notes import (
     LaneProgress,
 )
 from rucket.service.geo.progress.unconfirmed_changes import RECEIPT, UNCONFIRMED
-from rucket.service.geo.receiving import kept_data
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.identity import resealing
@@ -71,8 +70,8 @@ from rucket.state.regions.removals import (
     last_removal_hlc,
 )
 from rucket.state.rows import BUCKET, JOINED_REGION_NAME, ordered, prefix_end
+from rucket.state.rules.overtaking_deletions import LAST_KEPT
 from rucket.state.rules.stream_rules import highest_received_hlc, update_stream
-from rucket.state.versions.overtaking_deletions import LAST_KEPT
 from tests.golden.values import HLC, ID
 from tests.unit.fakes import SETTINGS, FakeClock, FakeIndex, FakeRandom, Node
 

@@ -14,8 +14,8 @@ from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.permissions.grant_order import lost_grant_holds
+from rucket.service.geo.progress.kept_data import awaited_deletion
 from rucket.service.geo.progress.watermarks import replicated_by_all
-from rucket.service.geo.receiving.kept_data import awaited_deletion
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
 from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import (

@@ -6,7 +6,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.service.geo.receiving.kept_data import has_kept_data, release_kept_data
+from rucket.service.geo.progress.kept_data import has_kept_data, release_kept_data
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

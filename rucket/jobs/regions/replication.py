@@ -55,6 +55,7 @@ from rucket.service.geo.membership.closing import check_report, is_reused, repor
 from rucket.service.geo.membership.joining import join_if_new
 from rucket.service.geo.moves.move_order import MoveOrder
 from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.kept_data import keep_until_expiry
 from rucket.service.geo.progress.relayed_removals import relayed_removals
 from rucket.service.geo.progress.stream_notes import (
     CONFIRMED,
@@ -63,7 +64,6 @@ from rucket.service.geo.progress.stream_notes import (
     STATE,
     SUPERSEDED,
 )
-from rucket.service.geo.receiving.kept_data import keep_until_expiry
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,

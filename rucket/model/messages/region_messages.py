@@ -279,7 +279,7 @@ class Batch(Record, frozen=True):
             (`rucket.service.geo.progress.new_items`).
         outage: a query about a third region. Such a batch has no changes.
         is_in_order: set if all writes before the batch's deletions have arrived. Otherwise, the
-            receiver keeps the deleted data (`rucket.state.versions.overtaking_deletions`).
+            receiver keeps the deleted data (`rucket.state.rules.overtaking_deletions`).
         absence: an operator's declaration about other regions. Such a batch has no changes.
         ends_absence_ms: asks the receiver to end this declaration that the sender is away, before
             it commits the batch's `BARRIER`.

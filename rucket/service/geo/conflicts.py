@@ -15,7 +15,7 @@ from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.receiving.kept_data import is_obsolete
+from rucket.service.geo.progress.kept_data import is_obsolete
 from rucket.service.geo.setting_conflicts import SettingConflictView, list_setting_conflicts
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
@@ -27,9 +27,9 @@ from rucket.state.regions.registers import (
     recorded_changes,
     registers_of,
 )
+from rucket.state.rules.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.late_versioning import is_preserved
 from rucket.state.versions.object_versions import find_version
-from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import (
     conflicts_of,
     decode_history_key,

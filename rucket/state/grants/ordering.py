@@ -66,7 +66,6 @@ from rucket.state.grants.grant_index import GrantIndex, index_grant, is_indexed
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,
-    PROGRESS,
     RELAYS,
     AwaitedChange,
     EarlierRow,
@@ -79,6 +78,7 @@ from rucket.state.grants.pending_grants import (
 from rucket.state.grants.request_recording import record_requests
 from rucket.state.grants.setting_conflicts import disputed_documents, update_conflicts
 from rucket.state.grants.setting_values import setting_value
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.regions.entities import ENTITY, entity_row_key, key_of_entity_row
 from rucket.state.regions.setting_requests import BUCKET_SETTING, SETTING_REQUEST
 from rucket.state.replay_versions import (

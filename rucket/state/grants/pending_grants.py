@@ -14,15 +14,16 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import DeliveryProgress
 from rucket.model.records import Hlc, Record
 from rucket.model.setting_requests import Dependencies  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.notes import Note
-from rucket.state.rows import Codec, ExtensibleCodec, prefix_end
+from rucket.state.regions.delivery_progress import PROGRESS
+from rucket.state.rows import Codec, prefix_end
 
 if TYPE_CHECKING:
+    from rucket.model.grant_order import DeliveryProgress
     from rucket.ports.index import Snapshot
 
 
@@ -93,7 +94,6 @@ class PendingGrant(Record, frozen=True):
 
 
 PENDING_GRANT: Final = Codec(PendingGrant)
-PROGRESS: Final = Note("grant-order", b"", ExtensibleCodec(DeliveryProgress, 6), None)
 RELAYS: Final = Note("grant-relays", b"", Codec(RelayedGrant), None)
 
 

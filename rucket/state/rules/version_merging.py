@@ -41,6 +41,7 @@ from rucket.state.replay_versions import GUARANTEES_VERSION
 from rucket.state.rows import TRANSFERS_ID, find_bucket, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.rules.overtaking_deletions import keep_deleted_data
 from rucket.state.versions.late_versioning import add_derived_marker
 from rucket.state.versions.lock_history import (
     has_locks,
@@ -64,7 +65,6 @@ from rucket.state.versions.object_versions import (
     name_of,
     newest_version,
 )
-from rucket.state.versions.overtaking_deletions import keep_deleted_data
 from rucket.state.versions.references import acquire, may_be_referenced
 from rucket.state.versions.tombstone_merging import BLIND, as_last_changed
 from rucket.state.versions.tombstones import (

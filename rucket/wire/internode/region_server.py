@@ -60,11 +60,11 @@ from rucket.service.geo.membership.closing import PeerReport, check_report
 from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.permissions.grant_order import announced_position
 from rucket.service.geo.progress.backlog import measure_backlog
+from rucket.service.geo.progress.kept_data import release_for_space
 from rucket.service.geo.progress.stream_notes import CONFIRMED, OUTDATED, STREAM_PREFIX
 from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
 from rucket.service.geo.receiving.acceptance import accept_sender
 from rucket.service.geo.receiving.incoming import IncomingChanges
-from rucket.service.geo.receiving.kept_data import release_for_space
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.requests.conflict_erasure import erase_page
 from rucket.service.geo.requests.coordination import coordinator_of

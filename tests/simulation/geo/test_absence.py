@@ -11,9 +11,10 @@ from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED
 from rucket.service.geo.recovery.old_state import IncompleteStateError
-from rucket.state.regions.serving import CLOSURE, Reason
+from rucket.state.regions.serving import Reason
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, texts
 from tests.simulation.geo.divergence import stop_waiting
+from tests.simulation.geo.openings import await_opening
 from tests.simulation.geo.ways import TasksWithWays, Way
 from tests.simulator.process import Process
 
@@ -29,15 +30,6 @@ async def set_rule(regions, actions):
     document = f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>"
     await regions.do("eu", "PUT /logs?lifecycle=", document)
     await regions.converge()
-
-
-async def await_opening(regions):
-    indexes = [each.gateway_of_clients().index for each in regions.regions.values()]
-    for _ in range(60):  # A new region that is still catching up declares no peer away.
-        if not any(index.read(CLOSURE.exists) for index in indexes):
-            break
-        await regions.tasks.sleep(0.5)
-    regions.links.late_rate = regions.streams.late_rate = 0.0
 
 
 async def cut_off(regions, name):

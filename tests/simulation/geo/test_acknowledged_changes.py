@@ -9,7 +9,7 @@ import pytest
 
 from rucket.service.geo.requests.home_decisions import HomeRegionWrites
 from tests.simulation.geo.coordinated import ALL_LINKS, NAMES, run_coordinated, texts
-from tests.simulation.geo.test_absence import await_opening
+from tests.simulation.geo.openings import await_opening
 
 if TYPE_CHECKING:
     from tests.simulation.geo.coordinated import CoordinatedRegions

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
+from tests.simulation.geo.conditional_requests import CREATE, read, write
 from tests.simulation.geo.coordinated import (
     ALL_LINKS,
     NAMES,
@@ -13,11 +12,6 @@ from tests.simulation.geo.coordinated import (
     run_coordinated,
     texts,
 )
-
-if TYPE_CHECKING:
-    from tests.simulation.http_exchange import HttpResponse
-
-CREATE = {"if-none-match": "*"}
 
 
 async def prepare(
@@ -27,25 +21,6 @@ async def prepare(
     await regions.create_bucket("state", consistency, is_locked=is_locked)
     await regions.converge()
     regions.stall_replication()
-
-
-async def read(regions: CoordinatedRegions, region: str, key: str) -> str | None:
-    """Return the body of an object, or None if it is missing."""
-    response = await regions.send(region, f"GET /state/{key}")
-    return None if response.status == 404 else response.body.decode()
-
-
-async def write(
-    regions: CoordinatedRegions, region: str, kind: str, key: str, condition: dict[str, str]
-) -> HttpResponse:
-    """Write the name of the region to a key with a PUT, a copy or a multipart upload."""
-    if kind == "put":
-        return await regions.send(region, f"PUT /state/{key}", region, condition)
-    if kind == "copy":
-        source = {"x-amz-copy-source": f"state/source-{region}"}
-        return await regions.send(region, f"PUT /state/{key}", "", condition | source)
-    complete = await regions.begin_upload(region, f"/state/{key}", region)
-    return await regions.send(region, *complete, condition)
 
 
 @pytest.mark.parametrize(

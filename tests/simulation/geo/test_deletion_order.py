@@ -8,11 +8,10 @@ import pytest
 from rucket.model.errors import StorageFullError
 from rucket.ports.index import Table
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
+from rucket.service.geo.progress.kept_data import keep_until_expiry
 from rucket.service.geo.receiving.incoming import IncomingChanges
-from rucket.service.geo.receiving.kept_data import keep_until_expiry
 from tests.simulation.geo.coordinated import run_coordinated, status_of
-from tests.simulation.geo.scenario import run_scenario
-from tests.simulation.geo.test_removals_ahead import (
+from tests.simulation.geo.removal_stories import (
     _POLICY,
     _VERSIONING,
     VIDEO,
@@ -23,6 +22,7 @@ from tests.simulation.geo.test_removals_ahead import (
     _shown,
     slow,  # noqa: F401 -- a fixture
 )
+from tests.simulation.geo.scenario import run_scenario
 
 _DATA = "d" * 30_000
 _SUSPENDED = _VERSIONING.replace("Enabled", "Suspended")

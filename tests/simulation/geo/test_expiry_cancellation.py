@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.geo.coordinated import run_coordinated, texts
-from tests.simulation.geo.test_absence import await_opening
+from tests.simulation.geo.openings import await_opening
 
 RULE = (
     "<LifecycleConfiguration><Rule><ID>temporary</ID><Status>Enabled</Status>"

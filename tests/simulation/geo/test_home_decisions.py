@@ -8,25 +8,17 @@ from rucket.state.commands import PutObject
 from rucket.state.regions.causality import UNKNOWN_TAGS, with_change_timestamps
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
+from tests.simulation.geo.conditional_requests import CREATE, read, write
 from tests.simulation.geo.coordinated import completion, run_coordinated, status_of, texts
-from tests.simulation.geo.test_absence import await_opening
-from tests.simulation.geo.test_conditional_writes import CREATE, read, write
+from tests.simulation.geo.default_bucket import LARGE, prepare
+from tests.simulation.geo.openings import await_opening
 
-LARGE = "large" * 300_000
 ROUND_TRIP_S = 2.0
 
 
 @pytest.fixture(autouse=True)
 def stalled_streams_leave_regions_reachable(monkeypatch):
     monkeypatch.setattr("rucket.service.geo.sending.reachability.UNREACHABLE", "never")
-
-
-async def prepare(regions):
-    await regions.do("eu", "PUT /state")
-    await regions.do("eu", "PUT /state/old", "old")
-    await regions.converge()
-    regions.links.late_rate = regions.streams.late_rate = 0
-    regions.stall_replication()
 
 
 async def move_home(regions, home):

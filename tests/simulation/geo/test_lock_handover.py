@@ -2,10 +2,11 @@
 
 import pytest
 
+from tests.simulation.geo.conditional_requests import CREATE, read
 from tests.simulation.geo.coordinated import run_coordinated
-from tests.simulation.geo.test_bucket_deletion import VERSIONING
-from tests.simulation.geo.test_conditional_writes import CREATE, read
-from tests.simulation.geo.test_home_decisions import LARGE, prepare
+from tests.simulation.geo.default_bucket import LARGE, prepare
+
+VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
 @pytest.fixture(autouse=True)

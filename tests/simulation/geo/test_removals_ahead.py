@@ -9,19 +9,23 @@ from rucket.service.geo.permissions.removal_changes import logged_removals
 from rucket.service.geo.progress.stream_notes import FULL_SYNC, STREAM_PREFIX
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.changes import VersionChange
-from rucket.state.grants.pending_grants import reported_progress
-from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.versions.object_versions import name_of
 from tests.simulation.geo.coordinated import run_coordinated, status_of
-from tests.simulation.geo.run import small_limits
+from tests.simulation.geo.removal_stories import (
+    _POLICY,
+    VIDEO,
+    _begin,
+    _grant,
+    _is_reported,
+    _last_removal,
+    _read,
+    _send,
+    _shown,
+    _wait_until_reported,
+)
 from tests.simulation.geo.scenario import run_scenario
-from tests.simulation.geo.ways import Ways
 
-VIDEO = "v" * 40_000
-_ALLOW = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
-_POLICY = {"Version": "2012-10-17", "Statement": [{**_ALLOW, "Resource": "arn:aws:s3:::bucket/*"}]}
-_VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 _OWNERSHIP = (
     "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>"
     "</OwnershipControls>"
@@ -29,74 +33,10 @@ _OWNERSHIP = (
 _TAGS = "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>"
 
 
-@pytest.fixture(autouse=True)
-def slow(monkeypatch):
-    """Each direction takes 100 ms. Returns further delays, by the bytes that a request contains."""
-    delays_s, send = {b"v" * 100: 600.0}, Ways.request
-
-    async def request(ways, source, target, sent):
-        await ways._tasks.sleep(0.1 + sum(s for text, s in delays_s.items() if text in sent.body))
-        response = await send(ways, source, target, sent)
-        await ways._tasks.sleep(0.1)
-        return response
-
-    monkeypatch.setattr(Ways, "request", request)
-    monkeypatch.setattr("tests.simulation.geo.ways._DELAYS_S", (0.001,))
-    monkeypatch.setattr("rucket.model.messages.region_messages.COMPRESSION_RATIO_MAX", 0)
-    with small_limits(0):
-        yield delays_s
-
-
-async def _send(regions, request, body="", region="eu"):
-    response = await regions.request(region, request, body)
-    assert response.status < 300, response.body
-
-
-async def _begin(regions, *, is_versioned=False):
-    await regions.do("eu", "PUT /bucket", "DELETE /bucket?publicAccessBlock=")
-    if is_versioned:
-        await _send(regions, "PUT /bucket?versioning=", _VERSIONING)
-    await _send(regions, "PUT /bucket/secret", "secret")
-    await regions.agree()
-
-
-async def _read(regions, name, find):
-    gateway = regions._gateways[name]
-    return await gateway.tasks.run_blocking(gateway.index.read, find)
-
-
 def _secret_is_removal(rows):
     bucket_id = find_bucket(rows, "bucket").bucket_id
     version = name_of(find_object(rows, bucket_id, "secret"))
     return bool(logged_removals(rows, [VersionChange(bucket_id, "bucket", "secret", version)]))
-
-
-async def _last_removal(regions):
-    return await _read(regions, "eu", lambda rows: last_removal_hlc(rows, "bucket"))
-
-
-async def _is_reported(regions, hlc):
-    return (await _read(regions, "us", reported_progress))["eu"].removals_hlc("bucket") >= hlc
-
-
-async def _wait_until_reported(regions, hlc, seconds):
-    clock = regions.regions["eu"].clock
-    deadline_s = clock.monotonic_s() + seconds
-    while not await _is_reported(regions, hlc):
-        assert clock.monotonic_s() < deadline_s, "the removal has not been reported"
-        await regions.sleep(0.02)
-
-
-async def _grant(regions, seconds=3):
-    """Publishes the bucket, and returns once the other region may let the grant take effect."""
-    hlc = await _last_removal(regions)
-    await _send(regions, "PUT /bucket?policy=", json.dumps(_POLICY))
-    await _wait_until_reported(regions, hlc, seconds)
-
-
-async def _shown(regions, path):
-    response = await regions.request("us", f"GET /bucket/{path}")
-    return response.body.decode() if response.status == 200 else response.status
 
 
 def test_a_report_follows_a_deletion_promptly():

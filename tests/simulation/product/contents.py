@@ -19,7 +19,7 @@ from rucket.state.rows import (
     decode_ordered,
 )
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.versions.overtaking_deletions import overtaking_deletion
+from rucket.state.rules.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import decode_history_key
 from tests.simulation.product.lock_model import LEGAL_HOLD, Lock
 from tests.simulator.index import SimulatedSnapshot

@@ -12,8 +12,8 @@ from rucket.service.s3.version_listing import VersionQuery, list_versions
 from rucket.state import commands
 from rucket.state.changes import VersionChange
 from rucket.state.rows import find_bucket, find_object
+from rucket.state.rules.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.object_versions import find_version, name_of
-from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import conflicts_of
 
 METADATA = ObjectMetadata(b"", 0, 1, "9dd4e461268c8034f5c8564e155c67a6", "owner")

@@ -28,7 +28,6 @@ from rucket.service.geo.progress.superseded import SupersededChanges
 from rucket.state.grants.dependencies import regions_behind
 from rucket.state.grants.grant_index import GrantIndex
 from rucket.state.grants.pending_grants import (
-    PROGRESS,
     RELAYS,
     RelayedGrant,
     pending_grants,
@@ -37,6 +36,7 @@ from rucket.state.grants.pending_grants import (
     relays_between,
     reported_progress,
 )
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position

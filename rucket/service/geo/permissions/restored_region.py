@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.grant_order import DeliveryProgress
 from rucket.service.commits import store_notes
 from rucket.service.geo.progress.stream_notes import BACKFILLED, STREAM_PREFIX
-from rucket.state.grants.pending_grants import PROGRESS, reported_progress
+from rucket.state.grants.pending_grants import reported_progress
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.regions.restore_notes import is_restored_region
 
 if TYPE_CHECKING:

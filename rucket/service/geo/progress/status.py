@@ -14,6 +14,7 @@ from rucket.model.messages.region_versions import OLDEST_REGION_VERSION
 from rucket.model.messages.serving_messages import ServingView  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
+from rucket.service.geo.progress.kept_data import has_kept_data, is_obsolete
 from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
@@ -24,7 +25,6 @@ from rucket.service.geo.progress.stream_notes import (
     WITHHELD,
     StreamState,
 )
-from rucket.service.geo.receiving.kept_data import has_kept_data, is_obsolete
 from rucket.service.geo.setting_conflicts import list_setting_conflicts
 from rucket.service.region_support import regions_behind
 from rucket.state.access.authorization_epoch import authorization_epoch

@@ -65,12 +65,12 @@ from rucket.state.regions.entities import find_entity
 from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.overtaking_deletions import overtaking_deletion
 from rucket.state.users.legacy_users import with_receipts
 from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
 from rucket.state.users.user_view import is_converted
 from rucket.state.versions.copies import without_copies
 from rucket.state.versions.object_versions import name_of
-from rucket.state.versions.overtaking_deletions import overtaking_deletion
 from rucket.state.versions.tombstones import conflict_winner
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state.changes import BucketChange
-from rucket.state.grants.pending_grants import PROGRESS
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.rows import applied_position
 from rucket.wire.internode.region_server import _handshake
 from tests.unit.jobs.regions.restrictions.lanes import Link, Region, connected, public

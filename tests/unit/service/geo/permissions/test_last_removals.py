@@ -7,7 +7,8 @@ from rucket.model.records import Content
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.state import commands
-from rucket.state.grants.pending_grants import PROGRESS, reported_progress
+from rucket.state.grants.pending_grants import reported_progress
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.regions.removals import last_removal_hlc
 from rucket.state.rows import applied_position
 from tests.unit.jobs.regions.restrictions.lanes import acl, connected

@@ -1,6 +1,6 @@
 """Releases the data that this region has kept from overtaking deletions.
 
-The data (`rucket.state.versions.overtaking_deletions`) is released once the earlier writes of the
+The data (`rucket.state.rules.overtaking_deletions`) is released once the earlier writes of the
 deleting region have arrived, or when this region needs the space to receive them. If that region
 is removed or loses data, the writes may never arrive. The data then expires like any conflict.
 """
@@ -14,13 +14,13 @@ from rucket.service.commits import committed, new_commit_id, store_notes
 from rucket.state.commands import ForgetHistory, ForgottenRow
 from rucket.state.notes import Note, unsigned
 from rucket.state.rows import CONFLICT
-from rucket.state.versions.overtaking_deletions import LAST_KEPT, overtaking_deletion
+from rucket.state.rules.overtaking_deletions import LAST_KEPT, overtaking_deletion
 
 if TYPE_CHECKING:
     from rucket.model.records import Conflict
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.state.versions.overtaking_deletions import OvertakingDeletion
+    from rucket.state.rules.overtaking_deletions import OvertakingDeletion
 
 SETTLED: Final = Note("kept-data", b"settled/", unsigned(8), 0)
 """For each peer, the timestamp up to which kept data has been released, or left to expire."""

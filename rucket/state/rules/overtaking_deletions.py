@@ -5,7 +5,7 @@ the deleting region is then lost, the kept data is all that remains.
 
 The data is stored as a hidden version, so it is listed, restored and erased like the loser of a
 conflict. It has a new version ID and no locks, so no merge rule confuses it with the deleted
-version. `rucket.service.geo.receiving.kept_data` releases it.
+version. `rucket.service.geo.progress.kept_data` releases it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from rucket.model.feature_versions import DELETION_ORDER_VERSION
 from rucket.model.records import NULL_VERSION, Tombstone, VersionHistory
 from rucket.state.cluster_version import cluster_version
-from rucket.state.grants.pending_grants import PROGRESS
 from rucket.state.notes import Note, unsigned
 from rucket.state.regions.causality import (
     change_timestamps,
@@ -25,6 +24,7 @@ from rucket.state.regions.causality import (
     history_of_copy,
     newest_timestamp,
 )
+from rucket.state.regions.delivery_progress import PROGRESS
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.versions.null_versions import keep_hidden

@@ -14,6 +14,7 @@ from rucket.model.messages.region_messages import Batch, SentRemoval, decode_mes
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
+from rucket.service.geo.membership.absences import declare_away
 from rucket.service.geo.sending import piece_sending
 from rucket.state.job_controls import pause_job
 from rucket.state.rules.bucket_merging import bucket_state
@@ -143,6 +144,7 @@ async def rule_removed_while_home_is_down(deployment, workload):
     await _fill(workload, home, PLAIN, 3, 100)
     await until_converged(deployment)
     home.nodes[0].halt()
+    await _stop_waiting(other)
     await workload.set_rules(other, PLAIN, Rules())
     await deployment.sleep(7 * DAY_S)
     await _return_before_catching_up(deployment, home, other)
@@ -336,6 +338,13 @@ async def _put_version(workload, region, path):
     return max(each for each in region.contents.versions if each.path == path)
 
 
+async def _stop_waiting(region):
+    """Lets a region change settings without its peers, until its streams reach them again."""
+    with region.nodes[0].onlooker() as context:
+        for peer in region.others:
+            await context.tasks.spawn(declare_away(context, peer, must_close=False), "declare")
+
+
 def _cut_off(deployment, region):
     deployment.ways.cut |= {(region.name, other) for other in region.others}
     deployment.ways.cut |= {(other, region.name) for other in region.others}
@@ -370,6 +379,7 @@ async def lock_enabled_during_a_partition(deployment, workload):
     versions = [await _put_version(workload, home, f"/{LOCKABLE}/{key}") for key in "ab"]
     await until_converged(deployment)
     _cut_off(deployment, other)
+    await _stop_waiting(home)
     assert await workload.locks.enable(home)
     await _lock_two_versions(workload, home, versions)
     for version in versions:
@@ -597,6 +607,8 @@ async def move_out_of_a_global_bucket(deployment, workload):
 async def deletion_of_a_rule_that_has_not_arrived(deployment, workload):
     home, other = deployment.regions.values()
     deployment.ways.cut |= {(home.name, other.name), (other.name, home.name)}
+    for region in (home, other):
+        await _stop_waiting(region)
     await workload.set_rules(home, PLAIN, Rules(expiration_days=2))
     await deployment.sleep(1)
     await workload.set_rules(other, PLAIN, Rules())

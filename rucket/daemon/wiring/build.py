@@ -647,7 +647,7 @@ def _build_client(
     if settings.geo.is_enabled:
         global_writes = None if spread is None else spread(context)
         context = replace(
-            context, commits=RegionCommits(local_commits, local_region, global_writes)
+            context, commits=RegionCommits(local_commits, settings.server.region, global_writes)
         )
     # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
     registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()

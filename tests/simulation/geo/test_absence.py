@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
+from rucket.model.errors import RegionRejectedError
 from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.geo.membership.closing import close_region
 from rucket.service.geo.progress.stream_notes import AWAY, OUTDATED
@@ -160,6 +161,24 @@ def test_only_an_unavailable_peer_can_be_declared_away_and_the_declaration_can_b
         assert has_note(regions, OUTDATED)
         with pytest.raises(IncompleteStateError):
             await lifecycle_of_eu(regions).run()
+
+    run_coordinated(story)
+
+
+def test_a_region_that_refuses_calls_may_have_clients_and_needs_force():
+    async def story(regions):
+        deliver = regions.links.request
+
+        async def refuse(source, target, request):
+            if target == "us":
+                raise RegionRejectedError("the server has another geo.secret")
+            return await deliver(source, target, request)
+
+        regions.stall_replication()
+        regions.links.request = refuse
+
+        assert await declare(regions) == 400
+        assert (await declare(regions, force=True))["away_since_ms"]
 
     run_coordinated(story)
 

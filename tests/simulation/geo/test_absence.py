@@ -167,6 +167,7 @@ def test_only_an_unavailable_peer_can_be_declared_away_and_the_declaration_can_b
 
 def test_a_region_that_refuses_calls_may_have_clients_and_needs_force():
     async def story(regions):
+        await await_opening(regions)
         deliver = regions.links.request
 
         async def refuse(source, target, request):
@@ -177,7 +178,8 @@ def test_a_region_that_refuses_calls_may_have_clients_and_needs_force():
         regions.stall_replication()
         regions.links.request = refuse
 
-        assert await declare(regions) == 400
+        refusal = await regions.send("eu", "POST /_geo/away", '{"region": "us"}')
+        assert b"still responds" in refusal.body
         assert (await declare(regions, force=True))["away_since_ms"]
 
     run_coordinated(story)

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from rucket.console.pages.identity.kinds import EntityKind
 
 _NAMES_SHOWN_MAX: Final = 10
+_UNAVAILABLE: Final = "ServiceUnavailable"
+_SERVICE_KEYS: Final = "/_admin/v1/service-keys"
 
 
 class _Removal(NamedTuple):
@@ -59,8 +61,46 @@ async def _delete_with_dependents(page: Page, kind: EntityKind, name: str) -> No
         outcome = f"The {kind.noun} {name} was not deleted, and nothing was changed."
         if is_checked:
             outcome = f"The deletion of {name} did not finish.{_describe(removed)}"
+        if is_checked and error.code == _UNAVAILABLE and kind is not GROUP:
+            outcome += await _withdraw(page, kind, name)
         error.explanation = f"{outcome} {error.explanation or error.message}"
         raise
+
+
+async def _withdraw(page: Page, kind: EntityKind, name: str) -> str:
+    """Ends the access of a user or role while an outage keeps its policies from being removed.
+
+    Each of these requests takes effect in this region, although it gets 503.
+    """
+    api, selector = page.api, kind.selector(name)
+    try:
+        if kind is ROLE:
+            selection = {"role_arn": (await api.iam("GetRole", **selector)).findtext(".//Arn")}
+            revocation = api.admin("POST", "/_admin/v1/sessions/revoke", json=selection)
+            await optional(revocation, _UNAVAILABLE)
+            return " The sessions of the role were revoked, but the role can still be assumed."
+        for key in await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **selector):
+            deletion = api.iam("DeleteAccessKey", AccessKeyId=key["AccessKeyId"], **selector)
+            await optional(deletion, _UNAVAILABLE)
+        query: dict[str, object] = {"user": f"{page.user.account_id}/{name}"}
+        while True:
+            listing = await api.admin("GET", _SERVICE_KEYS, query=query)
+            for key in listing["service_keys"]:
+                path = f"{_SERVICE_KEYS}/{key['access_key_id']}"
+                await optional(api.admin("DELETE", path), _UNAVAILABLE)
+            if not listing["next"]:
+                break
+            query["after"] = listing["next"]
+        remaining = await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **selector)
+        if (
+            not remaining
+            and not (await api.admin("GET", _SERVICE_KEYS, query=query))["service_keys"]
+        ):
+            return " All access keys and service keys of the user were deleted."
+    except ApiError as error:
+        if error.code == "NoSuchEntity":  # The last step has taken effect.
+            return ""
+    return f" The {kind.noun} may still have access in every region."
 
 
 def _describe(removed: list[str]) -> str:

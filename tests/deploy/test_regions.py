@@ -120,6 +120,11 @@ def test_one_command_lets_a_stack_work_without_a_region_until_it_returns(project
     declared = project.terminal().type("make away REGION=eu ARGS=--yes").out
 
     assert "homes moved to us: 1" in declared
+    stack = f"--stack {STACK}"
+    project.terminal().type(f".venv/bin/rucketctl away eu --cancel {stack}")
+    with pytest.raises(ClientError, match="ServiceUnavailable"):
+        project.s3("us").put_bucket_versioning(**versioning)
+    project.terminal().type(f".venv/bin/rucketctl away eu --yes {stack}")
     project.s3("us").put_bucket_versioning(**versioning)
     project.s3("us").put_object(Bucket="photos", Key="lock", Body=b"", IfNoneMatch="*")
     project.run("up")

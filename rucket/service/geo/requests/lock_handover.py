@@ -2,8 +2,8 @@
 
 A conditional write fetches only its own key, so the release of a lock can overtake the writes that
 the lock protected. Terraform would then read an old state, and overwrite the newer one. If another
-region has deleted the key, and its stream has not delivered that deletion yet, this region therefore
-fetches that region's earlier writes to the bucket.
+region has deleted the key, and its stream has not delivered that deletion yet, this region
+therefore fetches that region's earlier writes to the bucket.
 
 That happens before the write, so that a refusal leaves no lock behind. It happens again afterwards
 if the home has seen a later deletion.
@@ -23,7 +23,6 @@ from rucket.service.geo.progress.watermarks import received_position
 from rucket.service.geo.requests.key_sync import StillReplicatingError
 from rucket.service.geo.sending.confirmation import WAIT_S, required_peers
 from rucket.service.geo.sending.reachability import ask_reachable
-from rucket.state.regions.causality import version_vector_of
 from rucket.state.rows import find_object
 from rucket.state.versions.object_versions import find_version, newest_noncurrent
 from rucket.state.versions.tombstones import find_tombstone

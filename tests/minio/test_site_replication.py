@@ -16,5 +16,5 @@ def test_the_breaches_of_site_replication_are_findings(tmp_path: Path) -> None:
 
     assert graded.having("broken"), graded.output
     assert not graded.having("kept") & {5, 6, 8, 9, 10}, (
-        "MinIO has no IAM API and no Global buckets"
+        "MinIO has no IAM API, and each site decides conditions alone"
     )

@@ -396,17 +396,31 @@ class IncomingChanges:
 
     async def _apply_change(self, batch: Batch, change: SentVersion | SentRemoval) -> Result:
         if self._is_ahead(_timestamp_ms(batch, change)):
-            return Result.AHEAD
+            result = await self._result_if_merged(batch, change)
+            return Result.AHEAD if result is None else result
         if await self._is_premature(batch, change):
             return Result.NEEDS_REPLACEMENT
         overtakes = bool(batch.region) and not batch.is_in_order
         if isinstance(change, SentRemoval):
-            return await self._apply_removal(change, overtakes=overtakes)
+            return await self._commit_if_new(self._removal_command(change, overtakes=overtakes))
         state = batch.buckets[change.bucket]
         result = await self._apply_version(state, change, overtakes=overtakes)
         if change.upload_id and result in (Result.TAKEN, Result.GONE):
             await self._end_transfers(change)
         return result
+
+    async def _result_if_merged(
+        self, batch: Batch, change: SentVersion | SentRemoval
+    ) -> Result | None:
+        """Recognizes a change that arrived before the clock was set back, and so need not wait."""
+        index = self._context.index
+        if isinstance(change, SentRemoval):
+            command = self._removal_command(change, overtakes=False)
+            return Result.TAKEN if await index.look_up(is_merged, command) else None
+        if change.is_kept or change.upload_id:
+            return None
+        target = await index.look_up(_target_of, batch.buckets[change.bucket], change)
+        return target if target is Result.TAKEN or target is Result.GONE else None
 
     async def _is_premature(self, batch: Batch, change: SentVersion | SentRemoval) -> bool:
         # A backup has no name. Its restore ends with every replacement, and serves no clients.
@@ -430,8 +444,8 @@ class IncomingChanges:
             command = AbortMultipartUpload(self._new_id(), TRANSFERS_ID, name, upload.upload_id)
             await self._context.commits.commit(command)
 
-    async def _apply_removal(self, change: SentRemoval, *, overtakes: bool) -> Result:
-        command = MergeRemoval(
+    def _removal_command(self, change: SentRemoval, *, overtakes: bool) -> MergeRemoval:
+        return MergeRemoval(
             self._new_id(),
             self._bucket_id_of(change.bucket_name),
             change.bucket_name,
@@ -440,7 +454,6 @@ class IncomingChanges:
             change.tombstone,
             overtakes,
         )
-        return await self._commit_if_new(command)
 
     async def _apply_version(
         self, state: BucketState, sent: SentVersion, *, overtakes: bool

@@ -128,7 +128,7 @@ def _has(evidence: Evidence, call: Call, setting: str) -> bool:
 
 
 def _may_be_in_transit(evidence: Evidence, call: Call, key: str) -> bool:
-    """Whether a version of a key, or of any key in the bucket, may be on its way to a region."""
+    """Whether a change to the versions of a key, or of any key in the bucket, may be in transit."""
     order = evidence.order
     is_forwarded = _is_decided_at_home(evidence, call) or _has(evidence, call, PLACEMENT)
     regions = evidence.schedule.regions if is_forwarded else (call.region,)
@@ -139,5 +139,7 @@ def _may_be_in_transit(evidence: Evidence, call: Call, key: str) -> bool:
         and not write.is_refused
         and order.may_have_seen(call, write)
         and not all(order.has_arrived(write, region, call.started_s) for region in regions)
-        for write in evidence.history.of_kind(Kind.WRITE, Kind.COPY, Kind.DELETE)
+        for write in evidence.history.of_kind(
+            Kind.WRITE, Kind.COPY, Kind.DELETE, Kind.DELETE_VERSION
+        )
     )

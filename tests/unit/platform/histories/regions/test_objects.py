@@ -182,6 +182,15 @@ def test_a_change_to_tags_may_wait_only_for_a_version_in_transit(script):
     assert script.broken_rules() == {Rule.OBJECT_UNAVAILABLE}
 
 
+def test_a_copy_may_wait_for_the_deletion_of_the_newest_version(script):
+    script.put("a", "data", version="v1")
+    script.settle()
+    script.add(Kind.DELETE_VERSION, "a", "key", version="v1")
+    script.wait()
+    script.add(Kind.COPY, "b", "key", value="copy", status=503)
+    assert not script.broken_rules()
+
+
 @pytest.mark.parametrize(
     ("is_global", "rules"), [(True, set()), (False, {Rule.OBJECT_UNAVAILABLE})]
 )

@@ -2,6 +2,7 @@
 
 import pytest
 
+from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.region_messages import Batch, SentVersion, decode_message
 from rucket.model.records import NULL_VERSION
 from rucket.state.rows import find_bucket
@@ -103,6 +104,32 @@ def test_a_deleted_version_in_transit_does_not_restore_the_bucket():
 
         await regions.do("eu", "DELETE /bucket")
 
+        regions.streams.request = deliver
+        await regions.converge()
+        assert await statuses(regions, "HEAD /bucket") == [404] * 3
+
+    run_coordinated(story)
+
+
+def test_a_late_version_that_its_writer_has_deleted_does_not_restore_the_bucket():
+    async def story(regions):
+        await fill(regions, 0)
+        deliver, late = regions.streams.request, []
+
+        async def delay_versions(source, target, request):
+            if not (late or carries_a_version(request)):
+                return await deliver(source, target, request)
+            late.append((source, target, request))
+            raise RegionUnreachableError("the request is late")
+
+        regions.streams.request = delay_versions
+        await regions.do("us", "PUT /bucket/key", "data")
+        while not late:
+            await regions.tasks.sleep(0.1)
+        await regions.do("us", "DELETE /bucket/key")
+        await regions.do("eu", "DELETE /bucket")
+
+        await deliver(*late[0])
         regions.streams.request = deliver
         await regions.converge()
         assert await statuses(regions, "HEAD /bucket") == [404] * 3

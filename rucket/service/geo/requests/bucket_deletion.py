@@ -1,7 +1,8 @@
 """Deletes a bucket in all regions, if it is empty in all of them.
 
 1. Each region lists some of its versions, and reports the tombstones that it has for the listed
-   versions. A version that no region has deleted ends the request with BucketNotEmpty.
+   versions, and those that it has not delivered yet. A version that no region has deleted
+   ends the request with BucketNotEmpty.
 2. This region deletes the bucket (`rucket.service.geo.requests.setting_changes`).
 3. Each peer receives the tombstones that it may lack, and then the deletion. In the opposite order,
    a deleted version that is still in transit would restore the bucket.
@@ -39,7 +40,7 @@ from rucket.model.messages.region_messages import (
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.moves.move_order import links_of, require_replacements
-from rucket.service.geo.progress.watermarks import replicated_by_all
+from rucket.service.geo.progress.watermarks import replicated_by_all, replicated_from_region
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.sending.confirmation import NOTHING_CHANGED, ask_each, unconfirmed
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S
@@ -114,7 +115,10 @@ class BucketDeleter:
         if deletion.state is not None and has_tombstones and await context.index.query(is_empty):
             await self._merge_state(request.batch.region, deletion.state)
         state, versions = await context.index.query(read)
-        removals = await self._encode(await context.index.query(_removals, name, request.objects))
+        changes = await context.index.query(_removals, name, request.objects)
+        if deletion.state is None:
+            changes += await context.index.query(self._own_undelivered, name)
+        removals = await self._encode([*dict.fromkeys(changes)])
         batch = Batch(context.settings.region, (state,) if state else (), (*removals, *versions))
         return KeyReply(results, batch, len(request.objects), "")
 
@@ -243,6 +247,20 @@ class BucketDeleter:
             if deletion_hlc(TOMBSTONE.decode(value)) > delivered_hlc
         ]
         return changes, rows[-1][0] + b"\0" if len(rows) == _TOMBSTONES_PER_PAGE else None
+
+    def _own_undelivered(self, snapshot: Snapshot, name: str) -> list[RemovalChange]:
+        """Returns this region's tombstones of versions that may still be on their way to a peer."""
+        settings, start = self._context.settings, ordered(name)
+        sent = replicated_from_region(snapshot, settings.other_regions)
+        delivered_hlc = min((sent.get(each, 0) for each in settings.other_regions), default=0)
+        limit = _SILENT_PAGES_MAX * _TOMBSTONES_PER_PAGE
+        changes = [
+            RemovalChange(0, *decode_history_key(row_key))
+            for row_key, value in snapshot.scan(Table.TOMBSTONES, start, prefix_end(start), limit)
+            if (tombstone := TOMBSTONE.decode(value)).region == settings.region
+            and deletion_hlc(tombstone) > delivered_hlc
+        ]
+        return changes[:_TOMBSTONES_PER_PAGE]
 
     def _request(
         self,

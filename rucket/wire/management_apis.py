@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import (
     MethodNotAllowed,
 )
@@ -145,7 +146,7 @@ def _named_by(exchange: Exchange, document: bytes) -> NamedRequest | None:
     names = segments[1::2]
     if segments == ["sessions", "revoke"]:
         with suppress(msgspec.DecodeError):  # The route reports the error.
-            selection = msgspec.json.decode(document, type=Revocation)
+            selection = json_decoder(Revocation).decode(document)
             values = selection.access_key_id, selection.user, selection.role_arn
             names = [each.lower().rpartition("/")[2] for each in values if each]
     return NamedRequest("/".join(segments[::2]), "", frozenset(names))

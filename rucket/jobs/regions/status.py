@@ -20,8 +20,8 @@ import msgspec
 
 from rucket.service.geo.progress import stream_notes
 from rucket.service.geo.progress.stream_notes import (
-    FAILING_SINCE,
     STATE,
+    STATE_SINCE,
     StreamState,
 )
 
@@ -101,6 +101,6 @@ class StreamStatus:
         state = msgspec.structs.replace(self.state, sent_count=self.sent_count)
         context = self._ports.gateway
         stored = context.index.read(lambda snapshot: STATE.read(snapshot, self._ports.stream))
-        if self.phase not in _HEALTHY and (stored is None or stored.state != state.state):
-            notes = (*notes, FAILING_SINCE.update(context.clock.wall_ms()))
+        if stored is None or stored.state != state.state:
+            notes = (*notes, STATE_SINCE.update(context.clock.wall_ms()))
         await self._ports.commit_notes(STATE.update(state), *notes, position=position)

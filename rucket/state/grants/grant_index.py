@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.model.encoding.decoders import msgpack_decoder
 from rucket.model.feature_versions import GRANT_INDEX_VERSION
 from rucket.model.grant_order import PendingSummary
 from rucket.ports.index import Table
@@ -46,7 +47,7 @@ _COUNTS: Final = struct.Struct(">QQ")
 _HLC_MAX: Final = 2**64 - 1
 _HLC_SIZE_BYTES: Final = 8
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(list[bytes]).decode
+_decode = msgpack_decoder(list[bytes]).decode
 
 
 class Watch(NamedTuple):

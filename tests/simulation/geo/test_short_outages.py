@@ -34,3 +34,24 @@ def test_a_request_waits_only_at_the_start_of_an_outage(name):
         assert (await regions.tasks.within(3, regions.send("us", *request))).status == 503
 
     run_coordinated(story)
+
+
+def test_a_request_waits_again_in_an_outage_that_closely_follows_another():
+    async def story(regions):
+        await regions.do("eu", "PUT /state")
+        await regions.converge()
+        regions.isolate("us")
+        assert (
+            await regions.send("us", "PUT /_geo/buckets/state", '{"reads": "Any"}')
+        ).status == 503
+        await regions.converge()
+
+        regions.isolate("us")
+        sending = regions.tasks.spawn(
+            regions.do("us", "PUT /_geo/buckets/state", '{"reads": "Any"}'), "retry"
+        )
+        await regions.tasks.sleep(1.5)
+        regions.links.cut.clear()
+        await sending
+
+    run_coordinated(story)

@@ -64,8 +64,8 @@ class LaneProgress(Record, frozen=True):
 
 STATE: Final = Note(STREAMS, b"state", packed(msgpack_decoder(StreamState)), None)
 
-FAILING_SINCE: Final = Note(STREAMS, b"failing-since", unsigned(8), 0)
-"""When the stream entered its stored state, in milliseconds. Stored only for a failure."""
+STATE_SINCE: Final = Note(STREAMS, b"entered-at", unsigned(8), 0)
+"""When the stream entered its stored state, in milliseconds."""
 
 _FULL_SYNC: Final = packed(msgpack_decoder(FullSync), "the progress of a region's full sync")
 FULL_SYNC: Final = Note(STREAMS, b"filling", _FULL_SYNC, None)

@@ -17,9 +17,9 @@ from rucket.model.errors import (
 )
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
-    FAILING_SINCE,
     REFUSED,
     STATE,
+    STATE_SINCE,
     STREAM_PREFIX,
     UNREACHABLE,
 )
@@ -94,17 +94,16 @@ async def ask_each[T](
 def _outage_start_s(context: ServiceContext, peer: Peer, attempt_s: float) -> float:
     """Records a failed attempt, and returns the time of the first failure in this outage."""
     now_s, first_s = context.clock.monotonic_s(), attempt_s
-    # After a longer pause, the peer may have worked in between.
-    if peer.failures_s is not None and attempt_s - peer.failures_s[1] < WAIT_S:
-        first_s = min(first_s, peer.failures_s[0])
-    peer.failures_s = first_s, now_s
     with context.index.snapshot() as snapshot:
         stream = STATE.read(snapshot, STREAM_PREFIX + peer.name)
-        since_ms = FAILING_SINCE.read(snapshot, STREAM_PREFIX + peer.name)
-    if stream is not None and stream.state in (UNREACHABLE, REFUSED):
-        since_s = now_s - (context.clock.wall_ms() - since_ms) / _MS_PER_S
-        if since_s > peer.responded_s:
-            first_s = min(first_s, since_s)
+        since_ms = STATE_SINCE.read(snapshot, STREAM_PREFIX + peer.name)
+    since_s = now_s - (context.clock.wall_ms() - since_ms) / _MS_PER_S
+    # After a longer pause, or a change of the stream's state, the peer may have worked in between.
+    if peer.failures_s is not None and peer.failures_s[1] >= max(attempt_s - WAIT_S, since_s):
+        first_s = min(first_s, peer.failures_s[0])
+    peer.failures_s = first_s, now_s
+    if stream is not None and stream.state in (UNREACHABLE, REFUSED) and since_s > peer.responded_s:
+        return min(first_s, since_s)
     return first_s
 
 

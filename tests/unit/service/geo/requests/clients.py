@@ -10,8 +10,8 @@ from rucket.service.context import ApiBehavior
 from rucket.service.geo.conflicts import list_conflicts
 from rucket.service.geo.progress.stream_notes import (
     AWAY,
-    FAILING_SINCE,
     STATE,
+    STATE_SINCE,
     UNREACHABLE,
     StreamState,
 )
@@ -126,7 +126,7 @@ async def cut(gateway, *others):
     clock.now_ms += 1
     for link in _links_between(gateway, others):
         link.is_cut = True
-        failing = FAILING_SINCE.update(clock.wall_ms())
+        failing = STATE_SINCE.update(clock.wall_ms())
         await link.note(STATE.update(StreamState(UNREACHABLE)), failing)
     clock.now_ms += int(WAIT_S * 1000)
 

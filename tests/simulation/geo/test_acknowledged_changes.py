@@ -89,6 +89,22 @@ def test_a_legal_hold_reaches_the_newest_version(writer: str, locker: str) -> No
 
 
 @pytest.mark.usefixtures("lagging")
+def test_a_legal_hold_reaches_a_version_that_a_deletion_in_the_home_has_uncovered():
+    async def story(regions):
+        await prepare(regions, is_locked=True)
+        await regions.do("us", "PUT /data/key", "uncovered")
+        newest = (await regions.do("us", "PUT /data/key", "deleted")).headers["x-amz-version-id"]
+        await regions.do("eu", f"DELETE /data/key?versionId={newest}")
+        await regions.do("us", "PUT /data/key?legal-hold=", HOLD)
+        await regions.converge()
+        response = await regions.do("ap", "GET /data/key")
+        assert response.body == b"uncovered"
+        assert response.headers.get("x-amz-object-lock-legal-hold") == "ON"
+
+    run_coordinated(story)
+
+
+@pytest.mark.usefixtures("lagging")
 def test_a_change_is_refused_only_while_the_newest_version_is_in_transit() -> None:
     """A large version arrives only through the stream."""
 

@@ -71,6 +71,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
 
+_PUSHES_MAX: Final = 8
 _READS: Final = frozenset({"GetObject", "HeadObject"})
 _DELETES: Final = frozenset({"DeleteObject", "DeleteObjects"})
 _LOCK_CHANGES: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
@@ -267,12 +268,18 @@ async def _execute_in_home_region(
         # The home region would report success for a version that it has not received yet.
         keys = coordinator.keys
         push = partial(keys.push, bucket_name=bucket.name, refs=refs)
-        try:
-            gone = await ask_required(context, keys.peers[home], push)
-        except OperatingError as error:
-            raise region_unreachable_error(home) from error
         named = {ref.key for ref in refs if ref.version is not None or not is_deletion}
-        await _refuse_undecided(context, home, bucket, [ref for ref in gone if ref.key in named])
+        for _ in range(_PUSHES_MAX):
+            try:
+                gone = await ask_required(context, keys.peers[home], push)
+            except OperatingError as error:
+                raise region_unreachable_error(home) from error
+            await _refuse_undecided(context, home, bucket, [it for it in gone if it.key in named])
+            # The deletion of the newest version may have uncovered one that the home lacks.
+            if is_deletion or not gone:
+                break
+        else:
+            raise _in_transit_error()
     response = await buffer_response(await forward(exchange, context, home, body.raw))
     if response.status < HTTPStatus.MULTIPLE_CHOICES:
         if exchange.meter is not None and _has_allowed_key(response):

@@ -11,7 +11,9 @@ def _descendants(base):
 
 
 def test_every_mode_has_a_decision_for_every_promise():
-    kinds = [each.kind for each in _descendants(Deployment)]
+    kinds = [
+        each.kind for each in _descendants(Deployment) if each.__module__ == Deployment.__module__
+    ]
 
     assert sorted(kinds) == sorted(DECISIONS) == sorted({it.func.kind for it in MODES.values()})
     for decisions in DECISIONS.values():

@@ -89,7 +89,7 @@ def test_the_status_explains_why_a_region_does_not_confirm(tmp_path, stack):
     other.start()
     await_status(unconfirmed, "geo.secret", f"rucket geo away {EU}")
     wait_until(lambda: metric(server, "rucket_region_blocks_changes") == "1.0", "the metric")
-    rucket_output("geo", "away", EU, "--yes", "-e", server.endpoint)
+    rucket_output("geo", "away", EU, "--yes", "--force", "-e", server.endpoint)
     await_status(f"not in force, because region {EU} is declared away")
 
 

@@ -150,6 +150,7 @@ def test_hidden_conflicts_are_erased_in_the_regions_that_respond(
 
     async def story(regions: CoordinatedRegions) -> None:
         await prepare(regions)
+        regions.streams.late_rate = 0  # A write that arrives before its deletion is no conflict.
         for key in ("a", "ab", "abc"):
             await regions.do("eu", f"PUT /data/{key}", key)
             await regions.tasks.sleep(1)

@@ -23,8 +23,11 @@ from tests.simulation.geo.removal_stories import (
     _send,
     _shown,
     _wait_until_reported,
+    slow,
 )
 from tests.simulation.geo.scenario import run_scenario
+
+__all__ = ["slow"]  # a fixture
 
 _OWNERSHIP = (
     "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>"

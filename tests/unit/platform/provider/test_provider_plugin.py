@@ -21,13 +21,14 @@ def test_flags_are_not_mistaken_for_the_engine_address(flags):
 
 def test_the_provider_stops_quietly_on_sigint():
     (port,) = free_ports(1)
+    # A shell that runs the tests in the background makes them ignore the signal. `preexec_fn` would
+    # run the fork handlers of gRPC, which earlier tests have started in this process.
+    with_sigint = "env", "--default-signal=INT"
     with subprocess.Popen(
-        [sys.executable, "-m", "rucket_platform.provider", f"127.0.0.1:{port}"],
+        [*with_sigint, sys.executable, "-m", "rucket_platform.provider", f"127.0.0.1:{port}"],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        # A shell that runs the tests in the background makes them ignore the signal.
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509
     ) as provider:
         try:
             assert provider.stdout.readline().strip().isdigit()

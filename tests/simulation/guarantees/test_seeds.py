@@ -42,6 +42,10 @@ def test_the_guarantees_hold_with_a_cluster(mode):
     check(run_seed(0, plan, Layout((mode, SERVER), (0, 20), 2.0)))
 
 
+def test_a_key_that_outlives_its_refused_deletion_makes_the_next_key_no_grant():
+    check(run_seed(10432))
+
+
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second

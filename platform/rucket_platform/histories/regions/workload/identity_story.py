@@ -161,7 +161,8 @@ class IdentityStory(PermissionStory):
         if call.is_unavailable:
             await self.probe(region, self._guest_permission)
             call = await self._identity.delete_key(region, self._guest, key_id)
-        self._guest_has_key = call.is_unknown
+        # A region that has not received the key responds with 404, and the key stays.
+        self._guest_has_key = not call.is_done
         for each in self.regions:
             await self.probe(each, self._guest_permission)
 

@@ -13,10 +13,6 @@ __all__ = [
     "Bucket",
     "Copies",
     "Credentials",
-    "DeployedKey",
-    "DeployedPods",
-    "DeployedRegion",
-    "DeployedUser",
     "Deployment",
     "Device",
     "Encryption",
@@ -34,7 +30,6 @@ __all__ = [
     "Region",
     "Role",
     "Stack",
-    "StackOutputs",
     "Tls",
     "User",
     "deploy",
@@ -43,13 +38,6 @@ __all__ = [
 if TYPE_CHECKING:
     from rucket_platform.components.deployment import Deployment
     from rucket_platform.components.host_address import HostAddress
-    from rucket_platform.components.output_types import (
-        DeployedKey,
-        DeployedPods,
-        DeployedRegion,
-        DeployedUser,
-        StackOutputs,
-    )
     from rucket_platform.settings_file.stack_models import (
         Backup,
         Bucket,
@@ -83,9 +71,5 @@ else:
             "Deployment": "components.deployment",
             "HostAddress": "components.host_address",
             "deploy": "stacks.program",
-            **dict.fromkeys(
-                ("DeployedKey", "DeployedPods", "DeployedRegion", "DeployedUser", "StackOutputs"),
-                "components.output_types",
-            ),
         }.get(name, "settings_file.stack_models")
         return getattr(import_module(f"{__name__}.{module}"), name)

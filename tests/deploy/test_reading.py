@@ -7,7 +7,7 @@ import sys
 import pytest
 from pydantic import TypeAdapter
 
-from rucket_platform import StackOutputs
+from rucket_platform.components.output_types import StackOutputs
 from rucket_platform.stacks.local_state import local_resources
 from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.workspace import Workspace

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-import rucket_platform
+from rucket_platform.components import output_types
 from rucket_platform.errors import StackError
 from rucket_platform.provider.schema.component_schema import component_types
 from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
@@ -134,7 +134,7 @@ def test_the_command_prints_the_shape_of_programs_and_masks_every_secret():
     "name", ["StackOutputs", "DeployedRegion", "DeployedUser", "DeployedKey", "DeployedPods"]
 )
 def test_the_types_the_reference_and_the_providers_schema_have_the_same_fields(name):
-    fields = getattr(rucket_platform, name).__annotations__.keys()
+    fields = getattr(output_types, name).__annotations__.keys()
     page = (REPOSITORY / "docs/reference/stack-outputs.md").read_text()
     section = page.partition(f"## `{name}`")[2].partition("## ")[0]
 

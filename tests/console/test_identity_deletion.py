@@ -65,3 +65,28 @@ async def test_an_interrupted_deletion_names_what_is_gone():
         await delete_holder(USER, SimpleNamespace(api=api, user=user, query={"name": "app"}))
 
     assert "already removed the access key OLD." in raised.value.explanation
+
+
+async def test_a_service_key_that_survives_on_an_earlier_page_is_not_reported_as_deleted():
+    outage = ApiError(503, "ServiceUnavailable", "Region us does not confirm changes.")
+    keys, refusals = ["STAYS", "GOES"], [ApiError(409, "DeleteConflict", "It has keys."), outage]
+
+    async def iam(action, **_parameters):
+        if action == "DeleteUser":
+            raise refusals.pop(0)
+        return parse_xml("<R/>")
+
+    async def admin(method, path, query=None):
+        if method == "DELETE":
+            if path.endswith("GOES"):
+                keys.remove("GOES")
+            raise outage
+        is_first = "after" not in query
+        listed = [{"access_key_id": key} for key in (keys[:1] if is_first else keys[1:])]
+        return {"service_keys": listed, "next": "STAYS" if is_first and keys[1:] else ""}
+
+    api, user = SimpleNamespace(iam=iam, admin=admin), SimpleNamespace(arn="root", account_id="1")
+    with pytest.raises(ApiError) as raised:
+        await delete_holder(USER, SimpleNamespace(api=api, user=user, query={"name": "app"}))
+
+    assert "The user may still have access in every region." in raised.value.explanation

@@ -91,6 +91,7 @@ async def _withdraw(page: Page, kind: EntityKind, name: str) -> str:
             if not listing["next"]:
                 break
             query["after"] = listing["next"]
+        query.pop("after", None)
         remaining = await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **selector)
         if (
             not remaining

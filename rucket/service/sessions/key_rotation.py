@@ -5,7 +5,7 @@
     pending ── every region has it ──> active ── every region has a newer active key ──> retired
                                                  deleted <── its last token has expired ──┘
 
-The first key does not wait for an unavailable region, because nobody could sign in during the
+The first key does not wait for an unavailable region, because signing in must work during an
 outage. That region receives the key through replication, like a user that was created meanwhile.
 
 STS calls drive these steps, so a deployment that never issues a session has no keys. Each step is

@@ -23,9 +23,9 @@ from rucket.model.messages.region_messages import Result
 from rucket.service.geo.key_state import state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.permissions.grant_order import order_of_global_write
-from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.requests.required_regions import ask_required
+from rucket.service.geo.sending.confirmation import required_peers
 from rucket.service.geo.sending.delivery import MERGED, deliver
 from rucket.service.geo.sending.peers import Peer, majority_of, reach_quorum
 from rucket.state.changes import VersionChange, changes_of
@@ -97,8 +97,7 @@ class GlobalWrites:
             raise CommitUnknownError(
                 f"the home region {home_region} has not confirmed this Object Lock change"
             )
-        with self._index.snapshot() as snapshot:
-            peers = [e for e in self._peers if not AWAY.exists(snapshot, STREAM_PREFIX + e.name)]
+        peers = required_peers(self._context, self._peers)
         majority = majority_of(peers)
         if is_global and not await self._deliver_to_quorum(peers, majority, write, MERGED):
             raise CommitUnknownError("too few regions are reachable to form a majority")

@@ -111,6 +111,17 @@ class HoldStatus(msgspec.Struct, frozen=True):
     command: str
 
 
+class JobCycle(msgspec.Struct, frozen=True):
+    """A finished cycle of a job.
+
+    Attributes:
+        result: what the cycle has found or done, such as ``no damage found``.
+    """
+
+    finished_ms: int
+    result: str
+
+
 class JobStatus(msgspec.Struct, frozen=True):
     """The status of a job on a node.
 
@@ -126,6 +137,10 @@ class JobStatus(msgspec.Struct, frozen=True):
         next_run_ms: the time of the next run, or None if no run is scheduled.
         blocked_by: the reason why the job cannot do its work yet. Empty if it is not blocked.
         holds: all work that the job is leaving undone, including after a pause or a failure.
+        last_cycle: the last finished cycle. For a job without a schedule, the last time that it had
+            work. None if there was no such cycle.
+        next_cycle_ms: the start of the next cycle. None during a cycle, and without a schedule.
+        is_scheduled: whether the job has cycles on a schedule. Other jobs run when there is work.
     """
 
     name: str
@@ -141,6 +156,9 @@ class JobStatus(msgspec.Struct, frozen=True):
     next_run_ms: int | None = None
     blocked_by: str = ""
     holds: tuple[HoldStatus, ...] = ()
+    last_cycle: JobCycle | None = None
+    next_cycle_ms: int | None = None
+    is_scheduled: bool = False
 
 
 class Jobs(Protocol):

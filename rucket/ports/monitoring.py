@@ -119,11 +119,13 @@ class Severity(enum.StrEnum):
     """The severity of a problem.
 
     Critical means that data or availability is already being lost. Warning means that it is at
-    risk.
+    risk. A notice needs no action. Nodes never send notices to each other, because release 0.7.0
+    cannot decode that value.
     """
 
     CRITICAL = "critical"
     WARNING = "warning"
+    NOTICE = "notice"
 
 
 class Runbook(msgspec.Struct, frozen=True):
@@ -132,10 +134,13 @@ class Runbook(msgspec.Struct, frozen=True):
     Attributes:
         steps: the actions in order. Backticks enclose commands and the names of settings.
         manual: the section of the manual that has the details.
+        commands: the commands of the steps that complete the repair, in order. They follow the
+            physical repair, such as mounting a disk.
     """
 
     steps: tuple[str, ...]
     manual: str
+    commands: tuple[str, ...] = ()
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -147,6 +152,8 @@ class Problem(msgspec.Struct, frozen=True):
         summary: identifies the problem. It stays the same for as long as the problem lasts.
         node: the node that the problem concerns, or empty if it concerns the whole region.
         since_ms: when the condition was first seen, or None if that is unknown.
+        region: the other region that the problem concerns, if any.
+        cause: the summary of the problem that explains this one. Empty unless it is a symptom.
     """
 
     name: str
@@ -157,6 +164,8 @@ class Problem(msgspec.Struct, frozen=True):
     node: str
     since_ms: int | None
     runbook: Runbook
+    region: str = ""
+    cause: str = ""
 
 
 REACHED_LIMITS_MAX: Final = 100

@@ -110,6 +110,7 @@ class Overview(msgspec.Struct, frozen=True):
         disks: The directories of one machine with parity. Empty for any other store.
         compression_saved_bytes: How much smaller compression has made the stored data, before
             redundancy. `stored_bytes` has the uncompressed size.
+        notices: What an operator should know, although it does not affect `state`.
     """
 
     region: str
@@ -130,6 +131,7 @@ class Overview(msgspec.Struct, frozen=True):
     tolerance: Tolerance | None = None
     disks: tuple[MachineDisk, ...] = ()
     compression_saved_bytes: int = 0
+    notices: tuple[Problem, ...] = ()
 
 
 async def get_overview(context: GatewayContext) -> Overview:

@@ -53,7 +53,12 @@ async def _problems(context: GatewayContext, _request: Request) -> Response:
         if node.state in unresponsive_states and node.started_ms is None
     ]
     return json_response(
-        {"state": overview.state, "problems": overview.problems, "unchecked_nodes": unchecked}
+        {
+            "state": overview.state,
+            "problems": overview.problems,
+            "notices": overview.notices,
+            "unchecked_nodes": unchecked,
+        }
     )
 
 

@@ -126,6 +126,7 @@ async def test_nodes_are_healthy_only_once_they_have_reported(tmp_path) -> None:
     assert await region.get("problems") == {
         "state": "healthy",
         "problems": [],
+        "notices": [],
         "unchecked_nodes": [],
     }
 

@@ -83,9 +83,7 @@ def away(
                 "nothing was changed: pass --yes to proceed"
             )
     _print_failures(view, cancels=cancels)
-    # A region that has missed a declaration refuses changes. One that has missed its cancellation
-    # still accepts them.
-    if is_planned or (view["unnotified"] if cancels else view["home_count"]):
+    if is_planned or view["unnotified"] or (view["home_count"] and not cancels):
         raise typer.Exit(1)
 
 

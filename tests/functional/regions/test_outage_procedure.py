@@ -12,7 +12,7 @@ from tests.support.clients import code_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions, rucket_output
-from tests.support.server import ROOT
+from tests.support.server import ROOT, free_ports
 
 EU, US = NAMES
 _VERSIONING = {"Bucket": "state", "VersioningConfiguration": {"Status": "Enabled"}}
@@ -98,3 +98,20 @@ def test_the_unconfirmed_withdrawal_of_a_region_survives_its_absence(tmp_path):
 
         assert first_result(returning, key) == "InvalidClientTokenId"
         assert first_result(survivor, key) == "InvalidClientTokenId"
+
+
+def test_a_declaration_fails_until_it_applies_in_every_surviving_region(tmp_path):
+    regions = Regions(tmp_path)
+    with ExitStack() as stack:
+        regions.start(stack)
+        regions.servers[EU].kill()
+        regions.servers[US].stop()
+        regions.geo["regions"].append(f"ap-south-1=127.0.0.1:{free_ports(1)[0]}")
+        regions.servers[US].start()
+        options = "--yes", "-e", regions.servers[US].endpoint
+
+        result = run_rucket("geo", "away", EU, *options)
+
+        assert result.returncode == 1
+        assert "does not apply in region ap-south-1" in result.stderr
+        rucket_output("geo", "away", EU, "ap-south-1", *options)

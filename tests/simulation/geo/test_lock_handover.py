@@ -2,6 +2,8 @@
 
 import pytest
 
+from rucket.model.errors import RegionUnreachableError
+from rucket.service.geo.sending.peers import Peer
 from tests.simulation.geo.conditional_requests import CREATE, read
 from tests.simulation.geo.coordinated import run_coordinated
 from tests.simulation.geo.default_bucket import LARGE, prepare
@@ -61,5 +63,26 @@ def test_a_lock_that_changes_hands_during_the_request_is_followed_too(monkeypatc
         )
         await regions.do("ap", "PUT /state/lock", "ap", CREATE)
         assert (await regions.do("ap", "GET /state/old")).body == b"new"
+
+    run_coordinated(story)
+
+
+def test_one_failed_call_does_not_skip_the_last_holders_region(monkeypatch):
+    failures = [RegionUnreachableError("the connection was reset")]
+    ask = Peer.ask
+
+    async def fail_once(peer, call, request, *more):
+        if failures and getattr(request, "removals_in", None):
+            raise failures.pop()
+        return await ask(peer, call, request, *more)
+
+    async def story(regions):
+        await prepare(regions)
+        await update_under_lock(regions, "us", "new")
+        monkeypatch.setattr(Peer, "ask", fail_once)
+
+        await regions.do("eu", "PUT /state/lock", "eu", CREATE)
+        assert not failures
+        assert (await regions.do("eu", "GET /state/old")).body == b"new"
 
     run_coordinated(story)

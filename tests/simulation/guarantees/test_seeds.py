@@ -46,6 +46,11 @@ def test_a_key_that_outlives_its_refused_deletion_makes_the_next_key_no_grant():
     check(run_seed(10432))
 
 
+@pytest.mark.parametrize("seed", slow_except((10503, 10605, 10618, 10837, 10840), 10503))
+def test_a_wrong_clock_fails_only_the_requests_whose_object_is_in_transit(seed):
+    check(run_seed(seed))
+
+
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second

@@ -35,7 +35,7 @@ from rucket.service.geo.requests.home_decisions import (
 )
 from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.requests.required_regions import ask_required
-from rucket.service.geo.requests.winner_delivery import ask_each
+from rucket.service.geo.requests.winner_delivery import ask_involved
 from rucket.service.geo.sending.delivery import RETRY_PAUSE_S, TIMEOUT_S
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.sending.piece_sending import send_pieces
@@ -192,7 +192,7 @@ class DelegatedWrites:
                 return False
             return True
 
-        results = await ask_each(context, self._keys.peers.values(), deliver)
+        results = await ask_involved(context, self._keys.peers.values(), deliver)
         if results.get(home.name) is not True:
             return home.name
         return next((name for name, result in results.items() if result is False), "")

@@ -45,7 +45,7 @@ from rucket.service.geo.requests.key_sync import PULL_TIMEOUT_S, StillReplicatin
 from rucket.service.geo.requests.lock_handover import last_deletions
 from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.requests.required_regions import ask_required
-from rucket.service.geo.requests.winner_delivery import ask_each
+from rucket.service.geo.requests.winner_delivery import ask_involved
 from rucket.service.geo.sending.confirmation import required_peers, unconfirmed
 from rucket.service.geo.sending.peers import majority_of
 from rucket.service.notifications.origins import caused_by
@@ -302,13 +302,15 @@ class HomeRegionWrites:
         needed = [each for each in required if each in unaware or majority == len(required)]
 
         async def pull(peer: Peer) -> str:
-            reply = await self._keys.pull_if_responsive(peer, name, refs, timeout_s=PULL_TIMEOUT_S)
+            reply = await self._keys.pull_if_responsive(
+                peer, name, refs, timeout_s=PULL_TIMEOUT_S, needs_settings=peer in unaware
+            )
             return reply.home_region
 
         async def ask(peer: Peer) -> str:
             return await (ask_required(context, peer, pull) if peer in needed else pull(peer))
 
-        results = await ask_each(context, self._peers, ask)
+        results = await ask_involved(context, self._peers, ask)
         current = context.index.read(lambda snapshot: find_bucket(snapshot, name))
         homes = {each for each in results.values() if isinstance(each, str)}
         homes.add(home_of(context.settings, current or bucket))

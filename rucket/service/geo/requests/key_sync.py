@@ -30,14 +30,14 @@ from rucket.model.messages.key_messages import (
     KeyRequest,
     ObjectRef,
 )
-from rucket.model.messages.region_messages import Result, SentRemoval, SentVersion
+from rucket.model.messages.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.ports.index import read_ahead
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.moves.move_order import links_of, require_replacements
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery.key_histories import read_histories
 from rucket.service.geo.requests.bucket_deletion import BucketDeleter
-from rucket.service.geo.requests.placement import home_of
+from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.sending.peers import RESPONSE_TIMEOUT_S, reach_quorum
@@ -45,6 +45,7 @@ from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.regions.causality import is_newer
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.lock_history import has_locks
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import find_tombstone, is_known
@@ -92,6 +93,7 @@ class _PullTerms(NamedTuple):
     timeout_s: float
     waits_for_large: bool = False
     skips_superseded: bool = False
+    needs_settings: bool = True
 
 
 class KeySync:
@@ -196,6 +198,7 @@ class KeySync:
         refs: Sequence[ObjectRef],
         *,
         timeout_s: float = RESPONSE_TIMEOUT_S,
+        needs_settings: bool = True,
     ) -> KeyReply:
         """Like `pull`, for a few objects and a request that can do without an unresponsive peer.
 
@@ -203,6 +206,8 @@ class KeySync:
 
         Args:
             timeout_s: How long to wait for changes that are in transit.
+            needs_settings: Whether both regions must merge the bucket's settings. A region with a
+                slow clock postpones them, which should not hold up a request for an object.
 
         Raises:
             StillReplicatingError: the peer responds, but its changes could not be merged in time.
@@ -224,7 +229,9 @@ class KeySync:
             return reply
 
         try:
-            terms = _PullTerms(read, timeout_s, skips_superseded=True)
+            terms = _PullTerms(
+                read, timeout_s, skips_superseded=True, needs_settings=needs_settings
+            )
             return await self._pull(peer, bucket_name, refs, terms)
         except OperatingError as error:
             if has_responded:
@@ -256,6 +263,10 @@ class KeySync:
             versions = [each for each in unmerged if isinstance(each, SentVersion)]
             sizes = [version.metadata.size_bytes for version in versions]
             is_merged = not unmerged and MERGED.issuperset(reply.results)
+            if not (is_merged or terms.needs_settings):
+                is_merged = await self._context.index.look_up(
+                    _has_objects, bucket_name, refs, reply.batch, unmerged
+                )
             if is_merged:
                 settled.update(missing[: reply.object_count], _versions_in(reply.batch))
                 # A tombstone can uncover an older version, which the peer may have deleted too.
@@ -463,6 +474,33 @@ def _without_superseded(
         return is_newer(newest[0], change.metadata)
 
     return [change for change in changes if not is_superseded(change)]
+
+
+def _has_objects(
+    snapshot: Snapshot,
+    bucket_name: str,
+    refs: Sequence[ObjectRef],
+    reply: Batch,
+    unmerged: Sequence[SentChange],
+) -> bool:
+    """Returns whether a reply's objects are here, although a region has postponed some changes."""
+    bucket = find_bucket(snapshot, bucket_name)
+    if bucket is None or placement_of(bucket).consistency == "Global":
+        return False  # A majority must store whatever a request in a Global bucket relies on.
+
+    def is_missing(change: SentChange) -> bool:
+        if not isinstance(change, SentVersion):
+            return not isinstance(change, SentBucket)
+        location = bucket.bucket_id, bucket_name, change.key
+        return merge_need_of(snapshot, location, change.metadata) is not MergeNeed.NOTHING
+
+    # A version that is deleted only here hides the peer's next version.
+    hides_another = bool(bucket.versioning) and any(
+        isinstance(change, SentVersion)
+        and not find_version(snapshot, bucket.bucket_id, change.key, name_of(change.metadata))
+        for change in _without_superseded(snapshot, bucket_name, refs, reply.changes)
+    )
+    return not (hides_another or any(map(is_missing, unmerged)))
 
 
 def _moved(merged: Sequence[tuple[SentChange, Result]]) -> tuple[ObjectRef, ...]:

@@ -21,6 +21,7 @@ from rucket.model.records import NULL_VERSION
 from rucket.model.setting_requests import DependencyQuery
 from rucket.service.geo.progress.watermarks import received_position
 from rucket.service.geo.requests.key_sync import StillReplicatingError
+from rucket.service.geo.requests.required_regions import ask_required
 from rucket.service.geo.sending.confirmation import WAIT_S, required_peers
 from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.state.rows import find_object
@@ -51,7 +52,7 @@ def last_deletions(snapshot: Snapshot, bucket: BucketInfo, key: str) -> dict[str
 
 
 class LockHandover:
-    """The fetches of one write with ``If-None-Match``. They skip a region that does not respond.
+    """The fetches of one write with ``If-None-Match``. They skip a region that is down.
 
     Every method raises `StillReplicatingError` if a region's writes do not arrive in time.
     """
@@ -70,7 +71,12 @@ class LockHandover:
         context, bucket = self._context, self._bucket
         if await context.index.look_up(find_object, bucket.bucket_id, self._key):
             refs = [ObjectRef(self._key)]
-            pull = partial(self._keys.pull_if_responsive, bucket_name=bucket.name, refs=refs)
+            pull = partial(
+                self._keys.pull_if_responsive,
+                bucket_name=bucket.name,
+                refs=refs,
+                needs_settings=False,
+            )
             await ask_reachable(context, self._keys.peers.values(), pull)
             if await context.index.look_up(find_object, bucket.bucket_id, self._key):
                 return  # The write will most likely fail, and must not wait for a backlog first.
@@ -102,9 +108,12 @@ class LockHandover:
             context.settings.region, (), (), removals_in=bucket.name, dependency_query=query
         )
         try:
-            unsent = (await peer.ask(peer.region.send_changes, batch)).unsent
+            response = await ask_required(
+                context, peer, lambda each: each.ask(each.region.send_changes, batch)
+            )
         except OperatingError:
             return
+        unsent = response.unsent
         if unsent is None or not unsent.is_complete:
             await self._await_stream(peer.name, hlc)
             return

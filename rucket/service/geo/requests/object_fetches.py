@@ -113,7 +113,7 @@ class ObjectFetches:
         async def pull(peer: Peer) -> bool:
             nonlocal is_in_transit, running_count
             try:
-                await self._keys.pull_if_responsive(peer, bucket.name, [ref])
+                await self._keys.pull_if_responsive(peer, bucket.name, [ref], needs_settings=False)
             except StillReplicatingError:
                 is_in_transit = True
                 raise

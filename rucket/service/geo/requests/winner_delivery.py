@@ -39,7 +39,7 @@ _ATTEMPTS_MAX: Final = 2
 _CLOCK_WAITS_MAX: Final = int(RESPONSE_TIMEOUT_S / RETRY_PAUSE_S)
 
 
-async def ask_each[T](
+async def ask_involved[T](
     context: ServiceContext, peers: Iterable[Peer], work: Callable[[Peer], Awaitable[T]]
 ) -> dict[str, T | OperatingError]:
     """Runs `work` at once for the peers that a conditional write involves, by region.
@@ -85,7 +85,7 @@ class WinnerDelivery:
                     return await peer.wait_while_responsive(send)
             return None
 
-        results = await ask_each(self._context, peers, deliver_to)
+        results = await ask_involved(self._context, peers, deliver_to)
         return {name: home for name, home in results.items() if isinstance(home, str)}
 
     async def _send(self, peer: Peer, bucket: BucketInfo, changes: Sequence[Change]) -> str | None:

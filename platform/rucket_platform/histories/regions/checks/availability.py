@@ -140,6 +140,6 @@ def _may_be_in_transit(evidence: Evidence, call: Call, key: str) -> bool:
         and order.may_have_seen(call, write)
         and not all(order.has_arrived(write, region, call.started_s) for region in regions)
         for write in evidence.history.of_kind(
-            Kind.WRITE, Kind.COPY, Kind.DELETE, Kind.DELETE_VERSION
+            Kind.WRITE, Kind.COPY, Kind.DELETE, Kind.DELETE_VERSION, Kind.SET_ATTRIBUTE
         )
     )

@@ -1,26 +1,29 @@
 """The descriptions in the admin API reference. Request fields come from the server's own types."""
 
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
+from rucket.model.bucket_settings import ADMIN_SETTINGS
 from rucket.service.geo.absence import AbsenceChange
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.service.geo.override import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
-from rucket.wire.admin import api, geo, limits, quotas, sessions
+from rucket.wire.admin import api, geo, sessions
 from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck
 from rucket.wire.admin.compatibility import CompatibilityChange
 from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
+from rucket.wire.admin.setting_routes import request_type
+lazy from rucket.model.buckets.admin_setting import AdminSetting
 
 Route = tuple[str, str, type[msgspec.Struct] | None]
 
 
 def _setting(path: str, subject: str, change: type[msgspec.Struct] | None) -> list[Route]:
-    """Describes the routes of a setting. Without `change`, the body is that of a bucket's rates."""
+    """Describes the routes of a setting. Without `change`, the body is the same as for a bucket."""
     body = (
         "The value null removes a field." if change else "The fields are the same as for a bucket."
     )
@@ -30,6 +33,19 @@ def _setting(path: str, subject: str, change: type[msgspec.Struct] | None) -> li
         (f"DELETE /_admin/v1/{path}", "Removes the setting.", None),
     ]
 
+
+def _bucket_setting(setting: AdminSetting[Any]) -> list[Route]:
+    subject = f"a bucket's {setting.noun}{_RESPONSES.get(setting.name, '')}"
+    return _setting(f"buckets/{{name}}/{setting.name}", subject, request_type(setting))
+
+
+_RESPONSES: Final = {
+    "quota": " and [usage](../guides/buckets.md#bucket-quotas). A limit that is not set is null",
+    "compression": (
+        ". The `algorithm` is `zstd`, `none`, or null if the bucket follows the server's `default`"
+    ),
+}
+"""What the responses of some settings contain besides their fields."""
 
 _PAGES: Final = "To get the next page, pass `next` as the query parameter `after`."
 
@@ -78,10 +94,11 @@ SECTIONS: Final[dict[str, list[Route]]] = {
         ),
     ],
     "Limits and compression": [
-        *_setting(
-            "buckets/{name}/rate-limits",
-            "a bucket's rate limits",
-            limits.RateChange,
+        *(route for each in ADMIN_SETTINGS for route in _bucket_setting(each)),
+        (
+            "GET /_admin/v1/quotas",
+            f"Returns a page of `quotas`, which can be empty. {_PAGES}",
+            None,
         ),
         *_setting("users/{name}/rate-limits", "the rate limits of an account's root user", None),
         *_setting("accounts/{name}/users/{user}/rate-limits", "an IAM user's rate limits", None),
@@ -100,14 +117,8 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "Returns the `limits` reached in the last 15 minutes, and the `missing_nodes`.",
             None,
         ),
-        *_setting("accounts/{name}/quota", "an account's quota and usage", limits.QuotaChange),
+        *_setting("accounts/{name}/quota", "an account's quota and usage", None),
         ("GET /_admin/v1/account-quotas", f"Returns a page of `quotas`. {_PAGES}", None),
-        *_setting(
-            "buckets/{name}/compression",
-            "a bucket's compression. The `algorithm` is `zstd`, `none`, or null if the bucket "
-            "follows the server's `default`",
-            limits.CompressionChange,
-        ),
     ],
     "Your own account": [
         (
@@ -274,28 +285,6 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "PATCH /_admin/v1/buckets/{name}/compatibility",
             ("Changes the bucket's [MinIO behaviors](minio.md#the-minio-profile)."),
             CompatibilityChange,
-        ),
-        (
-            "GET /_admin/v1/buckets/{name}/quota",
-            (
-                "Returns the bucket's [quota](../guides/buckets.md#bucket-quotas) and "
-                "usage. A limit that is not set is null."
-            ),
-            None,
-        ),
-        (
-            "PUT /_admin/v1/buckets/{name}/quota",
-            "Changes the given limits and returns the quota. The value null removes a limit.",
-            quotas._Limits,
-        ),
-        ("DELETE /_admin/v1/buckets/{name}/quota", "Removes both limits.", None),
-        (
-            "GET /_admin/v1/quotas",
-            (
-                "Returns a page of `quotas`. A page can be empty even if more pages follow. To get "
-                "the next page, pass the value of `next` as the query parameter `after`."
-            ),
-            None,
         ),
         (
             "POST /_admin/v1/policy/simulate",

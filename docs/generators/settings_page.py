@@ -376,6 +376,9 @@ def _descriptions(model: type[BaseModel]) -> dict[str, str]:
     for name, text in re.findall(r"^    (\w+): (.*(?:\n      .*)*)", attributes, re.MULTILINE):
         words = " ".join(text.split()).replace("``", "`").rstrip(".").replace("|", "\\|")
         described[name] = words[0].upper() + words[1:]
+    for name, field in model.model_fields.items():
+        if field.description:
+            described[name] = field.description.rstrip(".")
     return described
 
 
@@ -389,7 +392,7 @@ def _amount(name: str, value: float) -> str:
         for size, unit in _SIZES:
             if value and value % size == 0:
                 return f"{value // size:,} {unit}"
-    return f"{value:,g}" if value < 1e6 else f"{value:,.0f}"
+    return f"{value:,g}" if value < 1e6 else f"{round(value):,}"
 
 
 def _kind(name: str, field: FieldInfo) -> str:

@@ -14,14 +14,14 @@ import msgspec
 
 from rucket.config.bucket_documents import json_bytes
 from rucket.config.text_files import read_text
+from rucket.model.bucket_settings import ADMIN_SETTINGS
 from rucket.model.buckets import configurations as kinds
-from rucket.model.buckets.compression import COMPRESSION
-from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.configurations import Configuration, encode_configuration
 from rucket.model.buckets.notifications import (
     NOTIFICATION,
 )
-from rucket.model.buckets.quotas import QUOTA, BucketQuota
-from rucket.model.buckets.rate_limits import RATE_LIMITS
+from rucket.model.buckets.quotas import QUOTA_SETTING
+from rucket.model.buckets.rate_limits import RATE_LIMITS_SETTING
 from rucket.model.errors import ConfigurationError, InvalidArgument, S3Error
 from rucket.model.invalid_field import InvalidField
 from rucket.model.objects.encryption import SSE_KMS
@@ -42,8 +42,8 @@ from rucket.service.identity.user_administration import NewAccessKey, check_fiel
 from rucket.state.iam.quotas import MANAGED_SIZE_MAX
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.validation import declared_buckets
+from rucket.validation.admin_settings import read_declared
 from rucket.validation.declared_policies import read_bucket_policy
-from rucket.validation.limits import read_compression, read_rate_limits
 from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
@@ -58,6 +58,8 @@ if TYPE_CHECKING:
         PolicyDeclaration,
         UserDeclaration,
     )
+    from rucket.config.tables.section import Section
+    from rucket.model.buckets.admin_setting import AdminSetting
     from rucket.policy.access_control_list import AccessControlList
     from rucket.state.regions.entities import EntityKind
 
@@ -76,6 +78,13 @@ class _Location:
             yield
         except (ValueError, S3Error, ConfigurationError) as error:
             raise self.error(key, str(error)) from None
+
+    def read[T: Configuration](self, setting: AdminSetting[T], declared: Section) -> T | None:
+        """Returns the document of an admin setting, or None if the setting is not declared."""
+        try:
+            return read_declared(setting, dict(declared))
+        except InvalidField as error:
+            raise self.error(error.path, error.reason) from None
 
     def error(self, key: str, reason: str) -> ConfigurationError:
         """Returns an error that names the setting."""
@@ -170,7 +179,9 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
             documents[NOTIFICATION] = encode_configuration(
                 declared_buckets.read_notifications(rules, targets)
             )
-    documents |= _limits_and_compression(location, bucket)
+    for setting in ADMIN_SETTINGS:
+        if (document := location.read(setting, bucket)) is not None:
+            documents[setting.name] = encode_configuration(document)
     is_versioned = bucket.versioning or bucket.object_lock
     with location.checking("acl"):
         acl = None if bucket.acl is None else declared_buckets.read_acl(bucket.acl)
@@ -178,26 +189,6 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
     documents = _restrictions(location, bucket, acl, is_public=is_public) | documents
     is_private = policy is None and "anonymous" in bucket.model_fields_set
     return DeclaredBucket(bucket.name, is_versioned, documents, is_public, acl, is_private)
-
-
-def _limits_and_compression(location: _Location, bucket: BucketDeclaration) -> dict[str, bytes]:
-    try:
-        compression = read_compression(
-            bucket.compression, compress_encrypted=bucket.compress_encrypted
-        )
-    except InvalidField as error:
-        raise location.error(error.path, error.reason) from None
-    values = {
-        QUOTA: _quota(bucket),
-        RATE_LIMITS: read_rate_limits(dict(bucket.rate_limits)),
-        COMPRESSION: compression,
-    }
-    return {name: encode_configuration(it) for name, it in values.items() if it is not None}
-
-
-def _quota(declared: BucketDeclaration | AccountDeclaration) -> BucketQuota | None:
-    quota = BucketQuota(max_bytes=declared.quota_bytes, max_objects=declared.quota_objects)
-    return None if quota == BucketQuota() else quota
 
 
 def _restrictions(
@@ -331,7 +322,7 @@ def _user(
         if unknown := [name for name in user.groups if name.lower() not in groups]:
             raise ValueError(f"there is no group named {unknown[0]!r}. Add it to declare.groups")
     policies = _resolve_policy_names(user.policies, settings)
-    key, rates = _key(location, user, used_keys), read_rate_limits(dict(user.rate_limits))
+    key, rates = _key(location, user, used_keys), location.read(RATE_LIMITS_SETTING, user)
     limits: dict[EntityKind[Any], object] = {} if rates is None else {USER_RATE_LIMITS: rates}
     return DeclaredUser(user.name, key, policies, user.groups, limits)
 
@@ -347,8 +338,8 @@ def _account(
             "the account to auth.users",
         )
     values: dict[EntityKind[Any], object] = {
-        ACCOUNT_QUOTA: _quota(account),
-        ACCOUNT_RATE_LIMITS: read_rate_limits(dict(account.rate_limits)),
+        ACCOUNT_QUOTA: location.read(QUOTA_SETTING, account),
+        ACCOUNT_RATE_LIMITS: location.read(RATE_LIMITS_SETTING, account),
     }
     limits = {kind: value for kind, value in values.items() if value is not None}
     return DeclaredAccount(account.name, ids[account.name], limits)

@@ -3,19 +3,20 @@
 `rucket.service.s3.buckets.put_configuration` stores only the documents that are listed here.
 """
 
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.compatibility import COMPATIBILITY
-from rucket.model.buckets.compression import COMPRESSION
+from rucket.model.buckets.compression import COMPRESSION_SETTING
 from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.notifications import NOTIFICATION
-from rucket.model.buckets.quotas import QUOTA
-from rucket.model.buckets.rate_limits import RATE_LIMITS
+from rucket.model.buckets.quotas import QUOTA_SETTING
+from rucket.model.buckets.rate_limits import RATE_LIMITS_SETTING
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.feature_versions import DECLARED_ACCESS_VERSION
 from rucket.model.objects.imports import IMPORT
+lazy from rucket.model.buckets.admin_setting import AdminSetting
 
 
 class BucketSetting(NamedTuple):
@@ -35,6 +36,13 @@ class BucketSetting(NamedTuple):
 
 
 _ALWAYS: Final = 0
+
+ADMIN_SETTINGS: Final[tuple[AdminSetting[Any], ...]] = (
+    QUOTA_SETTING,
+    RATE_LIMITS_SETTING,
+    COMPRESSION_SETTING,
+)
+"""The settings from which routes, commands, declarations and stack fields are derived."""
 
 BUCKET_SETTINGS: Final = {
     documents.POLICY: BucketSetting(
@@ -57,12 +65,11 @@ BUCKET_SETTINGS: Final = {
     documents.PLACEMENT: BucketSetting(_ALWAYS, AccessEffect.NONE),
     documents.WEBSITE: BucketSetting(_ALWAYS, AccessEffect.NONE),
     COMPATIBILITY: BucketSetting(_ALWAYS, AccessEffect.NONE),
-    COMPRESSION: BucketSetting(_ALWAYS, AccessEffect.NONE, (COMPRESSION,)),
     DECLARED_LIMITS: BucketSetting(DECLARED_ACCESS_VERSION, AccessEffect.LIMIT, (DECLARED_LIMITS,)),
     IMPORT: BucketSetting(_ALWAYS, AccessEffect.NONE),
     NOTIFICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
-    QUOTA: BucketSetting(_ALWAYS, AccessEffect.NONE, (QUOTA,)),
-    RATE_LIMITS: BucketSetting(_ALWAYS, AccessEffect.NONE, (RATE_LIMITS,)),
     REPLICATION: BucketSetting(_ALWAYS, AccessEffect.NONE),
     "encryption": BucketSetting(_ALWAYS, AccessEffect.NONE),
+    # A change keeps the fields that it omits, so it depends on the stored document.
+    **{it.name: BucketSetting(it.since_version, it.effect, (it.name,)) for it in ADMIN_SETTINGS},
 }

@@ -46,10 +46,8 @@ from rucket.validation.configurations import (
 from rucket.validation.lifecycle import check_lifecycle_rules
 from rucket.validation.notifications import check_rules
 from rucket.validation.replication import check_replication_rules
-from rucket.validation.units import parse_quantity, syntax_hint
 from rucket.validation.website import check_website_rules
 
-QUOTA_MAX: Final = 1 << 60
 DEFAULT_EVENTS: Final = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*")
 _CANNED_ACLS: Final = ("private", "public-read", "public-read-write", "authenticated-read")
 
@@ -86,18 +84,6 @@ def read_name(text: str) -> str:
             f"{text!r} is not a valid bucket name, or is reserved. Use 3 to 63 lowercase letters, "
             "digits, dots and hyphens, with a letter or digit at each end",
         ) from None
-
-
-def read_quota(setting: str, value: object) -> int:
-    """Validates ``quota_objects``, or ``quota_bytes``, which may be a size such as ``1GiB``."""
-    limit = parse_quantity(setting, value)
-    if isinstance(limit, bool) or not isinstance(limit, int | float) or limit % 1:
-        raise InvalidField(
-            "", f"{syntax_hint(setting) or 'expected a whole number'}, not {value!r}"
-        )
-    if not 0 <= limit <= QUOTA_MAX:
-        raise InvalidField("", f"the value must be 0 to {QUOTA_MAX}, not {value}")
-    return int(limit)
 
 
 @_field_errors()

@@ -9,17 +9,15 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from rucket.validation import declared_buckets
-from rucket.validation.limits import read_compression, read_rate_limits
+from rucket.validation.admin_settings import normalize_declared
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.policy_document import is_public, read_canonical_id, read_policy
 from rucket_platform.settings_file.s3_documents import checking, read_document
 from rucket_platform.topology import BUCKET_SETTINGS
-from rucket_platform.topology.model import QUOTA_LIMITS, RATES, USER_LIMITS
 
 _CHOICES = {
     "versioning": ("Enabled", "Suspended"),
     "ownership": ("BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"),
-    "compression": ("zstd", "none"),
 }
 _MAY_BE_EMPTY = frozenset({"policy", "tags", "lifecycle", "cors", "website", "public_access_block"})
 _DOCUMENTS = {
@@ -63,23 +61,16 @@ def read_bucket_settings(
     with checking(f"{path}.name"):
         declared_buckets.read_name(bucket)
     classes = declared_buckets.storage_classes(device_classes)
-    settings: dict[str, Any] = {}
+    settings = read_admin_settings(values, path)
     for name in BUCKET_SETTINGS:
-        if (value := values.get(name)) is None:
+        if name in settings or (value := values.get(name)) is None:
             continue
         with checking(f"{path}.{name}"):
             if name == "notifications":
                 settings[name] = _read_notifications(value, targets)
-            elif name in USER_LIMITS:
-                settings[name] = read_limit(name, value)
-            elif name == "compress_encrypted":
-                settings[name] = value
             else:
                 settings[name] = _read(name, value, f"{path}.{name}", bucket, classes)
     _check_access(settings, path, bucket)
-    with checking(path):
-        is_requested = settings.get("compress_encrypted", False)
-        read_compression(settings.get("compression"), compress_encrypted=is_requested)
     if "object_lock" in settings and settings.get("versioning") == "Suspended":
         raise TopologyError(
             f"{path}.versioning", "versioning can't be suspended on a bucket with object_lock"
@@ -87,12 +78,10 @@ def read_bucket_settings(
     return settings
 
 
-def read_limit(name: str, value: Any) -> Any:
-    """Validate one of the `USER_LIMITS`, which buckets have too. Sizes become numbers."""
-    if name in QUOTA_LIMITS:
-        return declared_buckets.read_quota(name, value)
-    limits = read_rate_limits(dict(value))
-    return {rate: limit for rate in RATES if (limit := getattr(limits, rate, None))}
+def read_admin_settings(values: Mapping[str, Any], path: str) -> dict[str, Any]:
+    """Validate the admin settings among a bucket's or a user's fields. Sizes become numbers."""
+    with checking(path):
+        return normalize_declared(values)
 
 
 def _read(name: str, value: object, path: str, bucket: str, classes: tuple[str, ...]) -> Any:

@@ -15,9 +15,8 @@ from rucket_platform.errors import TopologyError, UnreadableFile
 from rucket_platform.settings_file import stack_models as declared
 from rucket_platform.settings_file.backup_section import read_backup
 from rucket_platform.settings_file.bucket_routing import read_routing
-from rucket_platform.settings_file.bucket_settings import read_bucket_settings, read_limit
+from rucket_platform.settings_file.bucket_settings import read_admin_settings, read_bucket_settings
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
-from rucket_platform.settings_file.s3_documents import checking
 from rucket_platform.settings_file.stack_errors import topology_errors
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.settings_file.top_level import (
@@ -49,7 +48,6 @@ from rucket_platform.topology import (
     User,
     validate,
 )
-from rucket_platform.topology.model import USER_LIMITS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -339,11 +337,7 @@ def _user(declaration: Declaration[declared.User]) -> User:
     user, path = declaration.entry, declaration.path
     policies = None if user.policies is None else tuple(user.policies)
     inline = _inline(user.policy, path)
-    limits = {}
-    for name in USER_LIMITS:
-        if (value := getattr(user, name)) is not None:
-            with checking(f"{path}.{name}"):
-                limits[name] = read_limit(name, value)
+    limits = read_admin_settings(dict(user), path)
     return User(
         **_fields(user, policy=inline, policies=policies, regions=tuple(user.regions), **limits),
         is_top_level=declaration.is_top_level,

@@ -15,7 +15,6 @@ from rucket.cli.admin import (
     monitoring,
     objects,
     policies,
-    quotas,
     service_keys,
     sessions,
     users,
@@ -51,10 +50,8 @@ app.add_typer(users.access_keys)
 app.add_typer(service_keys.app)
 app.add_typer(sessions.app)
 app.add_typer(buckets.app)
-app.add_typer(quotas.app)
-app.add_typer(limits.account_quotas)
-app.add_typer(limits.rates)
-app.add_typer(limits.compression)
+for group in limits.GROUPS:
+    app.add_typer(group)
 app.add_typer(objects.app)
 app.add_typer(policies.app)
 app.add_typer(buckets.replication)

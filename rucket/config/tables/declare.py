@@ -11,11 +11,14 @@ from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
+from rucket.config.tables.admin_settings import with_settings
 from rucket.config.tables.section import Section
-from rucket.model.buckets.rate_limits import RATE_MAX
+from rucket.model.bucket_settings import ADMIN_SETTINGS
+from rucket.model.buckets.quotas import QUOTA_SETTING
+from rucket.model.buckets.rate_limits import RATE_LIMITS_SETTING
 from rucket.service.identity.iam_validation import LONG_NAME, SHORT_NAME
 from rucket.state.iam.quotas import ATTACHED_POLICIES_MAX, GROUPS_PER_USER_MAX
-from rucket.validation.declared_buckets import DEFAULT_EVENTS, QUOTA_MAX, read_name
+from rucket.validation.declared_buckets import DEFAULT_EVENTS, read_name
 
 DOCUMENT_KEYS: Final = frozenset(
     {
@@ -94,22 +97,7 @@ class NotificationDeclaration(Section):
     suffix: str = ""
 
 
-class RateLimitsDeclaration(Section):
-    """The ``rate_limits`` of a bucket, a user or an account. Used by the maintenance process.
-
-    Attributes:
-        read_requests_per_s: maximum rate of read requests on each node.
-        write_requests_per_s: maximum rate of write requests on each node.
-        read_bytes_per_s: maximum download rate on each node.
-        write_bytes_per_s: maximum upload rate on each node.
-    """
-
-    read_requests_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
-    write_requests_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
-    read_bytes_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
-    write_bytes_per_s: int | None = Field(default=None, ge=1, le=RATE_MAX)
-
-
+@with_settings(*ADMIN_SETTINGS)
 class BucketDeclaration(Section):
     """``[[declare.buckets]]``. Used by the maintenance process.
 
@@ -139,11 +127,6 @@ class BucketDeclaration(Section):
             ``aws:kms`` requires a KMS key.
         kms_key_id: KMS key for ``aws:kms``. Default: the server's default KMS key.
         bucket_key_enabled: the ``BucketKeyEnabled`` flag of the default encryption.
-        quota_bytes: maximum total size of all versions and unfinished uploads.
-        quota_objects: maximum number of versions and unfinished uploads.
-        compression: compression of new objects. Default: `storage.compression` decides.
-        compress_encrypted: also compress SSE-S3 objects. Requires ``compression = "zstd"``.
-        rate_limits: rate limits of the bucket.
         notifications: notification rules.
     """
 
@@ -166,11 +149,6 @@ class BucketDeclaration(Section):
     encryption: Literal["AES256", "aws:kms"] | None = None
     kms_key_id: str | None = None
     bucket_key_enabled: bool = False
-    quota_bytes: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
-    quota_objects: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
-    compression: Literal["zstd", "none"] | None = None
-    compress_encrypted: bool = False
-    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
     notifications: tuple[NotificationDeclaration, ...] = ()
 
     @model_validator(mode="after")
@@ -228,6 +206,7 @@ class GroupDeclaration(Section):
     policies: tuple[str, ...] = Field(default=(), max_length=ATTACHED_POLICIES_MAX)
 
 
+@with_settings(RATE_LIMITS_SETTING)
 class UserDeclaration(Section):
     """``[[declare.users]]``. Used by the maintenance process. The supervisor reads the files.
 
@@ -239,7 +218,6 @@ class UserDeclaration(Section):
         secret_key_file: file that contains the secret key.
         policies: names of up to 10 declared or built-in policies to attach.
         groups: names of up to 10 declared groups to join.
-        rate_limits: rate limits of the user.
     """
 
     name: Annotated[str, AfterValidator(_user_name)]
@@ -249,7 +227,6 @@ class UserDeclaration(Section):
     secret_key_file: Path | None = None
     policies: tuple[str, ...] = Field(default=(), max_length=ATTACHED_POLICIES_MAX)
     groups: tuple[str, ...] = Field(default=(), max_length=GROUPS_PER_USER_MAX)
-    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -261,20 +238,16 @@ class UserDeclaration(Section):
         return self
 
 
+@with_settings(QUOTA_SETTING, RATE_LIMITS_SETTING)
 class AccountDeclaration(Section):
     """``[[declare.accounts]]``. Used by the maintenance process.
 
     Attributes:
-        name: ``root``, or the name of a user in ``[[auth.users]]``.
-        quota_bytes: maximum total size of the account's buckets.
-        quota_objects: maximum number of versions and unfinished uploads in the account's buckets.
-        rate_limits: rate limits that all users of the account share.
+        name: ``root``, or the name of a user in ``[[auth.users]]``. The quota covers all buckets of
+            the account, and all its users share the rate limits.
     """
 
     name: str
-    quota_bytes: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
-    quota_objects: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
-    rate_limits: RateLimitsDeclaration = Field(default_factory=RateLimitsDeclaration)
 
 
 class DeclareSettings(Section):

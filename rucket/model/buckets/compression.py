@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
-from rucket.model.buckets.configurations import Configuration, find_configuration
-from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.buckets.admin_setting import AdminSetting, Exposed
+from rucket.model.buckets.configurations import Configuration
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -15,19 +15,37 @@ if TYPE_CHECKING:
 COMPRESSION: Final = "compression"
 """The key in `BucketInfo.configurations`. The S3 API neither shows nor changes this document."""
 
-Algorithm = Literal["zstd", "none"]
-
 
 class BucketCompression(Configuration, frozen=True):
-    """A bucket's choice, which replaces the server's default and its filters.
+    """A bucket's choice, which replaces the server's default and its filters."""
 
-    Attributes:
-        compress_encrypted: Whether encrypted objects are compressed too. This is a separate choice,
-            because a compressed size can reveal content.
-    """
+    algorithm: Annotated[
+        Literal["zstd", "none"],
+        Exposed(
+            "The compression of new objects. If it is not set, `storage.compression` decides.",
+            key="compression",
+        ),
+    ]
+    compress_encrypted: Annotated[
+        bool,
+        Exposed(
+            "Also compress SSE-S3 objects, whose size can then reveal content. Requires `zstd`.",
+            option="--encrypted",
+            requires=("algorithm", "zstd"),
+        ),
+    ] = False
 
-    algorithm: Algorithm
-    compress_encrypted: bool = False
+
+COMPRESSION_SETTING: Final = AdminSetting(
+    name=COMPRESSION,
+    document=BucketCompression,
+    noun="compression choice",
+    command="compression",
+    summary="Choose whether a bucket compresses new objects, instead of the server's default.",
+    unreadable=BucketCompression("none"),
+)
+
+compression_of: Final = COMPRESSION_SETTING.stored_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,18 +75,6 @@ def _matches(
     return any(each == "*" or name.endswith(each.lower()) for each in extensions) or any(
         fnmatchcase(content_type, pattern.replace("[", "[[]")) for pattern in patterns
     )
-
-
-def compression_of(bucket: BucketInfo) -> BucketCompression | None:
-    """Returns a bucket's choice, or None if the bucket follows the server's default.
-
-    A document that this release cannot decode turns compression off. The document may have come
-    from another region, and it must not fail the bucket's uploads.
-    """
-    try:
-        return find_configuration(bucket, COMPRESSION, BucketCompression)
-    except CorruptionError, UnknownFormatError:
-        return BucketCompression("none")
 
 
 def should_compress(

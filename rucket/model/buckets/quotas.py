@@ -1,42 +1,45 @@
 """The quota of a bucket, as stored in `BucketInfo.configurations`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import msgspec
 
-from rucket.model.buckets.configurations import Configuration, decode_configuration
-from rucket.model.errors import CorruptionError, UnknownFormatError
-
-if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
+from rucket.model.buckets.admin_setting import AdminSetting, Exposed
+from rucket.model.buckets.configurations import Configuration
 
 QUOTA: Final = "quota"
 """The key of the quota in `BucketInfo.configurations`. Only the admin API writes this document."""
 
-LIMIT_MAX: Final = 2**63 - 1
-
-Limit = Annotated[int, msgspec.Meta(ge=0, le=LIMIT_MAX)]
+Limit = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
 class BucketQuota(Configuration, frozen=True):
     """A bucket's quota limits. None means that there is no limit."""
 
-    max_bytes: Limit | None = None
-    max_objects: Limit | None = None
+    max_bytes: Annotated[
+        Limit | None,
+        Exposed(
+            "The maximum total size of all versions and unfinished uploads, such as `100GiB`.",
+            key="quota_bytes",
+            option="--size",
+        ),
+    ] = None
+    max_objects: Annotated[
+        Limit | None,
+        Exposed(
+            "The maximum number of versions and unfinished uploads.",
+            key="quota_objects",
+            option="--objects",
+        ),
+    ] = None
 
 
-def quota_of(bucket: BucketInfo) -> BucketQuota | None:
-    """Returns the quota of a bucket, or None if the bucket has none.
+QUOTA_SETTING: Final = AdminSetting(
+    name=QUOTA,
+    document=BucketQuota,
+    noun="quota",
+    command="quota",
+    summary="Limit a bucket's size and object count.",
+)
 
-    If this release cannot decode the quota document, the bucket is treated as having no quota. The
-    document may have come from another region, and it must not stop the state machine.
-    """
-    stored = bucket.configurations.get(QUOTA)
-    if stored is None:
-        return None
-    try:
-        return decode_configuration(BucketQuota, stored)
-    except CorruptionError, UnknownFormatError:
-        return None
+quota_of: Final = QUOTA_SETTING.stored_in

@@ -1,41 +1,50 @@
 """The rate limits of a bucket, a user or an account."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import msgspec
 
-from rucket.model.buckets.configurations import Configuration, find_configuration
-from rucket.model.errors import CorruptionError, UnknownFormatError
-
-if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
+from rucket.model.buckets.admin_setting import AdminSetting, Exposed
+from rucket.model.buckets.configurations import Configuration
 
 RATE_LIMITS: Final = "rate-limits"
 """The key in `BucketInfo.configurations`. The S3 API neither shows nor changes this document."""
 
-RATE_MAX: Final = 2**50
-
-Rate = Annotated[int, msgspec.Meta(ge=1, le=RATE_MAX)]
+Rate = Annotated[int, msgspec.Meta(ge=1, le=2**50)]
 
 
 class RateLimits(Configuration, frozen=True):
-    """The rates that each node allows. None means that there is no limit."""
+    """The rates that each node allows. An omitted rate has no limit."""
 
-    read_requests_per_s: Rate | None = None
-    write_requests_per_s: Rate | None = None
-    read_bytes_per_s: Rate | None = None
-    write_bytes_per_s: Rate | None = None
+    read_requests_per_s: Annotated[
+        Rate | None,
+        Exposed("The maximum read requests per second on each node.", option="--read-requests"),
+    ] = None
+    write_requests_per_s: Annotated[
+        Rate | None,
+        Exposed("The maximum write requests per second on each node.", option="--write-requests"),
+    ] = None
+    read_bytes_per_s: Annotated[
+        Rate | None,
+        Exposed(
+            "The maximum download per second on each node, such as `50MiB`.", option="--read-bytes"
+        ),
+    ] = None
+    write_bytes_per_s: Annotated[
+        Rate | None,
+        Exposed(
+            "The maximum upload per second on each node, such as `50MiB`.", option="--write-bytes"
+        ),
+    ] = None
 
 
-def rate_limits_of(bucket: BucketInfo) -> RateLimits | None:
-    """Returns the rate limits of a bucket, or None if the bucket has none.
+RATE_LIMITS_SETTING: Final = AdminSetting(
+    name=RATE_LIMITS,
+    document=RateLimits,
+    noun="rate limits",
+    command="rate-limit",
+    summary="Limit the requests and bytes per second of a bucket, a user or an account.",
+    table="rate_limits",
+)
 
-    A document that this release cannot decode counts as absent. The document may have come from
-    another region, and it must not fail the bucket's requests.
-    """
-    try:
-        return find_configuration(bucket, RATE_LIMITS, RateLimits)
-    except CorruptionError, UnknownFormatError:
-        return None
+rate_limits_of: Final = RATE_LIMITS_SETTING.stored_in

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import msgspec
 
-from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.buckets.declared_items import declared_removal_message
-from rucket.model.buckets.quotas import LIMIT_MAX, BucketQuota
-from rucket.model.buckets.rate_limits import RATE_LIMITS, RateLimits, rate_limits_of
+from rucket.model.buckets.quotas import QUOTA_SETTING, BucketQuota
+from rucket.model.buckets.rate_limits import RATE_LIMITS_SETTING, RateLimits, rate_limits_of
 from rucket.model.entities import EntityWrite
 from rucket.model.errors import InvalidArgument, InvalidRequest, NoSuchUser
-from rucket.model.invalid_field import InvalidField
 from rucket.ports.index import Table
 from rucket.service.admin.quotas import count_account_uploads
+from rucket.service.admin.settings import change_setting, changed_document
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.service.identity.users import account_id_of, derived_account_id, user_name_of
-from rucket.service.s3.buckets import delete_configuration, existing_bucket, put_configuration
+from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.iam.user_facts import ACCOUNT_QUOTA, ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.state.quotas import account_usage
@@ -29,13 +29,10 @@ from rucket.state.rows import (
     prefix_end,
     qualified_user_name,
 )
-from rucket.validation.limits import read_rate_limits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.model.buckets.configurations import Configuration
-    from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.state.regions.entities import EntityKind
@@ -143,16 +140,10 @@ async def change_rate_limits(
         InvalidRequest: Declared limits would be removed.
         InvalidBucketState: The declared limits of a bucket would be removed.
     """
-
-    def changed(stored: RateLimits | None) -> RateLimits | None:
-        try:
-            return read_rate_limits({**msgspec.structs.asdict(stored or RateLimits()), **changes})
-        except InvalidField as error:
-            raise InvalidArgument(f"{error}.") from None
-
     if scope == "bucket":
-        await change_document(context, name, RATE_LIMITS, lambda it: changed(rate_limits_of(it)))
+        await change_setting(context, RATE_LIMITS_SETTING, name, changes)
     else:
+        changed = partial(changed_document, RATE_LIMITS_SETTING, changes=changes)
         await _change_attribute(context, _KINDS[scope], scope, name, changed)
     return get_rate_limits(context, scope, name)
 
@@ -210,16 +201,7 @@ async def change_account_quota(
         InvalidArgument: A limit is negative or too large.
         InvalidRequest: A declared quota would be removed.
     """
-    for field, limit in changes.items():
-        if limit is not None and not 0 <= limit <= LIMIT_MAX:
-            raise InvalidArgument(
-                f"The value {limit} is invalid for {field}. It must be between 0 and {LIMIT_MAX}."
-            )
-
-    def changed(stored: BucketQuota | None) -> BucketQuota | None:
-        quota = msgspec.structs.replace(stored or BucketQuota(), **changes)
-        return None if quota == BucketQuota() else quota
-
+    changed = partial(changed_document, QUOTA_SETTING, changes=changes)
     await _change_attribute(context, ACCOUNT_QUOTA, "account", name, changed)
     account = context.index.read(lambda snapshot: find_account(context.settings, snapshot, name))
     await count_account_uploads(context, account.canonical_id)
@@ -241,25 +223,6 @@ def _quota_view(snapshot: Snapshot, account: Holder, quota: BucketQuota) -> Acco
 
 
 # --- Storage
-async def change_document(
-    context: ServiceContext,
-    bucket_name: str,
-    name: str,
-    changed: Callable[[BucketInfo], Configuration | None],
-) -> None:
-    """Replaces a bucket's document with a value that depends on the current document."""
-
-    async def attempt() -> None:
-        bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
-        document = changed(bucket)
-        if document is None:
-            await delete_configuration(context, bucket, name)
-        else:
-            await put_configuration(context, bucket, name, encode_configuration(document))
-
-    await retry_if_overtaken(attempt)
-
-
 async def put_attribute[T](
     context: ServiceContext,
     kind: EntityKind[T],

@@ -5,22 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import msgspec
-from msgspec import UNSET, UnsetType
 
-from rucket.model.buckets.configurations import encode_configuration
-from rucket.model.buckets.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
-from rucket.model.errors import InvalidArgument
+from rucket.model.buckets.quotas import QUOTA_SETTING, quota_of
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
+from rucket.service.admin.settings import change_setting
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.s3.buckets import existing_bucket, put_configuration
-from rucket.service.s3.setting_rules import retry_if_overtaken
+from rucket.service.s3.buckets import existing_bucket
 from rucket.state.buckets.account_quotas import owned_buckets
 from rucket.state.commands import ClearLeftovers
 from rucket.state.quotas import usage_of
 from rucket.state.rows import BUCKET, find_statistics
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -32,7 +31,7 @@ The page is empty if none of these buckets has a quota.
 """
 
 _COUNTING_STEPS_MAX: Final = 200
-"""The maximum number of commits that `set_quota` makes to count a bucket's existing uploads.
+"""The maximum number of commits that `change_quota` makes to count a bucket's existing uploads.
 
 The garbage collection job counts any remaining uploads later.
 """
@@ -98,36 +97,11 @@ def list_quotas(context: ServiceContext, after: str = "") -> tuple[list[QuotaVie
     return views, buckets[-1].name if len(rows) == BUCKETS_PER_PAGE else ""
 
 
-async def set_quota(
-    context: ServiceContext,
-    bucket_name: str,
-    *,
-    max_bytes: int | UnsetType | None = UNSET,
-    max_objects: int | UnsetType | None = UNSET,
+async def change_quota(
+    context: ServiceContext, bucket_name: str, changes: Mapping[str, int | None]
 ) -> QuotaView:
-    """Replaces the given limits of a bucket. If both limits are then None, the quota is removed.
-
-    Raises:
-        NoSuchBucket: The bucket does not exist.
-        InvalidArgument: A limit is negative or too large.
-    """
-    for name, limit in (("max_bytes", max_bytes), ("max_objects", max_objects)):
-        if isinstance(limit, int) and not 0 <= limit <= LIMIT_MAX:
-            raise InvalidArgument(
-                f"The value {limit} is invalid for {name}. It must be between 0 and {LIMIT_MAX}."
-            )
-
-    async def attempt() -> None:
-        bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, bucket_name))
-        old = quota_of(bucket) or BucketQuota()
-        quota = BucketQuota(
-            old.max_bytes if max_bytes is UNSET else max_bytes,
-            old.max_objects if max_objects is UNSET else max_objects,
-        )
-        document = None if quota == BucketQuota() else encode_configuration(quota)
-        await put_configuration(context, bucket, QUOTA, document)
-
-    await retry_if_overtaken(attempt)
+    """Changes the given limits of a bucket, and counts its uploads. See `change_setting`."""
+    await change_setting(context, QUOTA_SETTING, bucket_name, changes)
     for _ in range(_COUNTING_STEPS_MAX):
         if not get_quota(context, bucket_name).is_counting:
             break

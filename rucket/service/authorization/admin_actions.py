@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.model.bucket_settings import ADMIN_SETTINGS
 from rucket.model.encoding.client_address import is_within
 from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
@@ -49,13 +50,11 @@ It matches both ``*`` and the resource ARN used in MinIO policies.
 BUCKET_ADMIN_ACTIONS: Final = frozenset(
     f"admin:{name}".lower()
     for name in """
-    ChangeBucketOwner EraseConflicts
-    GetBucketCompatibility GetBucketPlacement GetBucketQuota GetObjectLocation
+    ChangeBucketOwner EraseConflicts GetBucketCompatibility GetBucketPlacement GetObjectLocation
     GetReplicationStatus IgnoreBucketAcls ImportObjects ListConflicts ResolveRegionGaps
-    RestoreConflict RetryReplication SetBucketCompatibility SetBucketPlacement SetBucketQuota
-    GetBucketCompression GetBucketRateLimits SetBucketCompression SetBucketRateLimits
+    RestoreConflict RetryReplication SetBucketCompatibility SetBucketPlacement
     """.split()
-)
+) | {each.action(verb).lower() for each in ADMIN_SETTINGS for verb in ("Get", "Set")}
 """The actions whose resource is a bucket's ARN, in lowercase."""
 
 

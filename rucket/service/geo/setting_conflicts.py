@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from rucket.model.bucket_settings import ADMIN_SETTINGS
 from rucket.model.buckets import configurations as documents
-from rucket.model.buckets.compression import COMPRESSION
 from rucket.model.buckets.declared_limits import DECLARED_LIMITS
 from rucket.model.buckets.notifications import NOTIFICATION
-from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.rate_limits import RATE_LIMITS
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.hlc import physical_ms_of
@@ -26,12 +25,20 @@ from rucket.state.regions.setting_requests import BUCKET_SETTING, VERSIONING, Se
 from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:
+    from rucket.model.buckets.admin_setting import AdminSetting
     from rucket.ports.index import Snapshot
     from rucket.state.grants.setting_conflicts import LosingRequest
 
 SETTINGS_LISTED_MAX: Final = 10_000
 
 Reason = Literal["overwritten", "both-apply", "suspended"]
+
+
+def _admin_command(setting: AdminSetting[Any]) -> str:
+    first = setting.fields[0]
+    value = filter(None, (first.option, "" if first.kind is bool else first.metavar))
+    return f"rucket admin {setting.command} set {{}} {' '.join(value)}"
+
 
 _BUCKET_COMMANDS: Final = {
     documents.POLICY: "aws s3api put-bucket-policy --bucket {} --policy file://policy.json",
@@ -43,9 +50,8 @@ _BUCKET_COMMANDS: Final = {
         "aws s3api put-object-lock-configuration --bucket {} --cli-input-json file://lock.json"
     ),
     documents.PLACEMENT: "rucket geo bucket {} --consistency CONSISTENCY --reads READS",
-    QUOTA: "rucket admin quota set {} --size SIZE",
+    **{each.name: _admin_command(each) for each in ADMIN_SETTINGS},
     RATE_LIMITS: "rucket admin rate-limit set --bucket {} LIMITS",
-    COMPRESSION: "rucket admin compression set {} ALGORITHM",
     VERSIONING: (
         "aws s3api put-bucket-versioning --bucket {} --versioning-configuration Status=STATUS"
     ),

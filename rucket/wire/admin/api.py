@@ -54,9 +54,9 @@ from rucket.wire.admin import (
     geo,
     limits,
     monitoring,
-    quotas,
     service_keys,
     sessions,
+    setting_routes,
 )
 from rucket.wire.admin.documents import JSON, decode_document, json_response
 from rucket.wire.admin.paging import page_query
@@ -464,9 +464,9 @@ ROUTES: Final = (
     *geo.routes,
     *limits.routes,
     *monitoring.routes,
-    *quotas.routes,
     *service_keys.routes,
     *sessions.routes,
+    *setting_routes.routes,
 )
 REQUIRED_ACTIONS: Final = {f"{each.method} {each.path_format}": each.action for each in ROUTES}
 """The action that each route declares, keyed by method and path template."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument
-from rucket.service.admin.quotas import get_quota, set_quota
+from rucket.service.admin.quotas import change_quota, get_quota
 from rucket.wire.minio.call import Route
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ async def _set(call: AdminCall) -> None:
     bucket, payload = _bucket(call, "admin:SetBucketQuota"), call.document(_Quota)
     if payload.rate or payload.requests or payload.quotatype not in ("", "hard"):
         raise InvalidArgument("Rucket supports only hard quotas on the size of a bucket.")
-    await set_quota(call.context, bucket, max_bytes=payload.size or payload.quota or None)
+    await change_quota(call.context, bucket, {"max_bytes": payload.size or payload.quota or None})
 
 
 async def _get(call: AdminCall) -> object:

@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.model.records import Content, MultipartUpload, Part
-from rucket.service.admin.quotas import QuotaView, get_quota, set_quota
+from rucket.service.admin.quotas import QuotaView, change_quota, get_quota
 from rucket.state.commands import CreateBucket, CreateMultipartUpload, PutObject, PutPart
 from tests.unit.service.replicating_sites import Sites, settle
 from tests.unit.state.applied_log import OWNER_ID, metadata
@@ -21,7 +21,8 @@ async def test_a_bucket_that_is_over_its_quota_arrives_completely(sites: Sites, 
     upload = MultipartUpload(b"", 0, OWNER_ID, metadata())
     started = await source.commit(CreateMultipartUpload, 1, "c", upload)
     await source.commit(PutPart, 1, "c", started.version_id, 1, Part(0, 9, "etag"), part_content)
-    assert (await set_quota(source.gateway, "bucket", max_bytes=1, max_objects=1)).used_bytes == 15
+    limits = {"max_bytes": 1, "max_objects": 1}
+    assert (await change_quota(source.gateway, "bucket", limits)).used_bytes == 15
 
     if way == "restore":
         await destination.restore(source)

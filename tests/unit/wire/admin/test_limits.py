@@ -145,7 +145,7 @@ async def test_concurrent_changes_to_both_limits_of_a_bucket_quota_are_kept(site
         ("users/team/rate-limits", {"reads": 1}, "unknown field `reads`"),
         ("users/app/rate-limits", {_RATE: 1}, "ACCOUNT/NAME"),
         ("accounts/team/users/app/rate-limits", {_RATE: 1}, "no IAM user named app"),
-        ("accounts/team/quota", {"max_bytes": -1}, "between 0 and"),
+        ("accounts/team/quota", {"max_bytes": -1}, "max_bytes: the value must be 0 to"),
         ("buckets/absent/compression", {"algorithm": "zstd"}, "does not exist"),
         ("buckets/data/compression", {"algorithm": "gzip"}, "zstd or none, not 'gzip'"),
         ("buckets/data/compression", {"compress_encrypted": True}, "requires the compression"),

@@ -27,7 +27,7 @@ _EARLIER = "earlier"
 _FREE_BYTES_MIN = 32 * 1024 * 1024
 """The free space required to write a report.
 
-A report takes 5 to 15 MiB, mostly for Plotly's code and the per-request latencies.
+A report takes up to 10 MiB, mostly for the per-request latencies.
 """
 
 

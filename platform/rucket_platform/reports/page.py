@@ -10,11 +10,10 @@ from functools import cache
 from importlib.resources import files
 from typing import TYPE_CHECKING
 
-from jinja2 import Environment, StrictUndefined
+from jinja2 import Environment, FunctionLoader, StrictUndefined
 from markupsafe import Markup
 
-from rucket_platform.reports import charts
-from rucket_platform.reports.content import Chart
+from rucket_platform.reports.charts import lay_out
 
 if TYPE_CHECKING:
     from jinja2 import Template
@@ -27,15 +26,7 @@ _SMALL = 0.01
 
 def html(report: Report) -> str:
     """Render the report as HTML."""
-    blocks = [block for section in report.sections for block in section.blocks]
-    # Markup is used only for trusted HTML: our own, or Plotly's, which escapes its input.
-    rendered = {block: Markup(charts.render(block)) for block in blocks if isinstance(block, Chart)}
-    return _template().render(
-        report=report,
-        charts=rendered,
-        script=Markup(charts.script()) if rendered else "",
-        style=Markup(_text("page.css")),
-    )
+    return _template().render(report=report, style=Markup(_text("page.css")))
 
 
 def format_cell(value: Cell) -> str:
@@ -66,9 +57,14 @@ def _text(name: str) -> str:
 @cache
 def _template() -> Template:
     environment = Environment(
-        autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
+        loader=FunctionLoader(_text),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
     )
     environment.filters["cell"] = format_cell
     environment.filters["is_numeric"] = is_numeric
+    environment.filters["lay_out"] = lay_out
     environment.filters["kind"] = lambda block: type(block).__name__
-    return environment.from_string(_text("page.html.j2"))
+    return environment.get_template("page.html.j2")

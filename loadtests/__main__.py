@@ -13,6 +13,8 @@ get_hub().NOT_ERROR += (KeyboardInterrupt,)
 from loadtests.worker import run_tunneled_worker, run_worker  # isort: skip
 
 import argparse
+import atexit
+import gc
 import shlex
 import sys
 from contextlib import ExitStack, contextmanager
@@ -22,18 +24,21 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from loadtests.calibration import TOLERANCE_PERCENT, Calibration
-from loadtests.comparison import Comparison
+from loadtests.alternation import alternate
+from loadtests.comparison.runs import Comparison
 from loadtests.errors import LoadTestError, NotSupportedError
-from loadtests.execution import executed
+from loadtests.execution import executed, prepared_run
 from loadtests.manifest.command import add_check_options
 from loadtests.manifest.entries import new_manifest
 from loadtests.options import (
     MASTER_PORT,
+    add_alternate_options,
+    add_gate_options,
     add_run_options,
     add_search_options,
     address,
     load_test,
+    store_options,
 )
 from loadtests.outcome import read_outcome
 from loadtests.presentation import (
@@ -50,13 +55,12 @@ from rucket_platform.clients.pacing import Pacer
 from rucket_platform.command_line import ExitCode, number, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
-from rucket_platform.reports.junit import junit_xml
-from rucket_platform.reports.page import html
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import selected_target
 from rucket_platform.targets.users_file import read_users_file
 from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
+lazy from loadtests.calibration import TOLERANCE_PERCENT, Calibration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -70,6 +74,7 @@ if TYPE_CHECKING:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Return 0 if all checks passed, 1 if a check failed, or 2 if requested work did not run."""
+    atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
     return run_command(_parser(), arguments)
 
 
@@ -141,7 +146,13 @@ def _target(options: argparse.Namespace, test: LoadTest, progress: Progress) -> 
             single = argparse.Namespace(**vars(options) | {"endpoint": url})
             settings = {"logging": {"log_requests": False}}
             selected = selected_target(
-                single, progress, settings=settings, bucket=bucket, prefix=prefix, pacer=pacer
+                single,
+                progress,
+                settings=settings,
+                bucket=bucket,
+                prefix=prefix,
+                pacer=pacer,
+                program=vars(options).get("program"),
             )
             targets.append(stack.enter_context(selected))
         endpoints = dict.fromkeys(url for target in targets for url in target.endpoints)
@@ -178,13 +189,33 @@ def _compare(options: argparse.Namespace) -> int:
     if options.fail_on_regression is not None and first == second:
         raise LoadTestError("both arguments contain the same run. Give each run its own --report.")
     check_folder(options.report, inputs)
-    comparison = Comparison(first, second, options.fail_on_regression)
+    return _report_comparison(first, second, options)
+
+
+def _alternate(options: argparse.Namespace) -> int:
+    progress = Progress(Console(stderr=True))
+    stores = store_options(options)
+    tests = [load_test(store) for store in stores]
+    check_folder(options.report, (options.thresholds, options.users, options.second_users))
+    leftovers: list[str] = []
+    with ExitStack() as stack:
+        runs = []
+        for store, test in zip(stores, tests, strict=True):
+            target = stack.enter_context(_target(store, test, progress))
+            target = replace(target, name=str(store.program or target.name))
+            runs.append(stack.enter_context(prepared_run(test, target, progress, leftovers.append)))
+        first, second = alternate(runs, options.rounds, progress)
+    if leftovers:
+        second = replace(second, leftovers=tuple(leftovers))
+    return _report_comparison(first, second, options)
+
+
+def _report_comparison(first: Outcome, second: Outcome, options: argparse.Namespace) -> ExitCode:
+    tolerance, allows_skips = options.fail_on_regression, options.allow_skips
+    comparison = Comparison(first, second, tolerance, allows_skips=allows_skips)
     print(table_text(comparison.table()))
     exit_code = _print_judgment(comparison.judgment)
-    files: dict[str, str | bytes] = {"index.html": html(comparison.report())}
-    if comparison.judgment.cases:
-        files["junit.xml"] = junit_xml(comparison.judgment.cases)
-    write_folder(options.report, files, inputs)
+    write_folder(options.report, comparison.files())
     print(f"report: {options.report / 'index.html'}")
     return exit_code
 
@@ -231,16 +262,11 @@ def _parser() -> argparse.ArgumentParser:
     compare.set_defaults(run=_compare)
     compare.add_argument("first", type=Path, help="report directory of the baseline")
     compare.add_argument("second", type=Path, help="report directory of the new run")
-    compare.add_argument(
-        "--fail-on-regression",
-        metavar="PERCENT",
-        type=number(0, 1000),
-        nargs="?",
-        const=10.0,
-        help="exit with 1 if throughput or median latency is more than PERCENT worse (default: 10) "
-        "or p99 three times that, and with 2 if the runs are not comparable",
-    )
-    compare.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/load-comparison"))
+    add_gate_options(compare)
+
+    alternating = commands.add_parser("alternate", help="compare two stores in alternating rounds")
+    alternating.set_defaults(run=_alternate)
+    add_alternate_options(alternating)
 
     worker = commands.add_parser("worker", help="generate load for a run with --expect-workers")
     worker.set_defaults(run=_work)

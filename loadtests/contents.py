@@ -12,6 +12,7 @@ import random
 import sys
 import zlib
 from dataclasses import dataclass
+from functools import cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -24,9 +25,12 @@ _IDENTIFYING_BYTES_MIN = 8
 _EARLIER_WRITES_MAX = 1000
 _PERIOD_BYTES = 16_777_259
 """A prime number, so that swapped parts, stripes or blocks have different contents."""
-_POOL = random.Random(20260101).randbytes(_PERIOD_BYTES)
-_POOL += _POOL[:PIECE_BYTES_MAX]
-_VIEW = memoryview(_POOL)
+
+
+@cache
+def _pool() -> bytes:
+    period = random.Random(20260101).randbytes(_PERIOD_BYTES)
+    return period + period[:PIECE_BYTES_MAX]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,11 +49,11 @@ class ObjectContent:
         end = min(end, self.size_bytes)
         for offset in range(start, end, PIECE_BYTES_MAX):
             position = self._position(key, offset)
-            yield _VIEW[position : position + min(PIECE_BYTES_MAX, end - offset)]
+            yield memoryview(_pool())[position : position + min(PIECE_BYTES_MAX, end - offset)]
 
     def contains(self, key: str, offset: int, piece: bytes) -> bool:
         """Return whether the body has `piece`, of at most `PIECE_BYTES_MAX` bytes, at `offset`."""
-        return offset + len(piece) <= self.size_bytes and _POOL.startswith(
+        return offset + len(piece) <= self.size_bytes and _pool().startswith(
             piece, self._position(key, offset)
         )
 

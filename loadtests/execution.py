@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from loadtests.bucket import run_bucket
 from loadtests.manifest.entries import FORMAT_VERSION, Header
-from loadtests.outcome import Outcome
+from loadtests.outcome import FIXED_RATE, Outcome
 from loadtests.plan import READ_BACK_S_DEFAULT, Plan
 from loadtests.rate_search import Trial
 from loadtests.recording import NOT_SENT, merged
@@ -26,8 +26,11 @@ from rucket_platform.targets.reachability import connection_problem
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from loadtests.bucket import RunBucket
     from loadtests.manifest.entries import ManifestWriter
     from loadtests.rate_search import RateSearch
+    from loadtests.recording import Recording
+    from loadtests.shapes import Shape
     from loadtests.swarm import Swarm
     from loadtests.thresholds import Limits
     from loadtests.worker_processes import Placement
@@ -67,23 +70,85 @@ class LoadTest:
         if self.search:
             load = f"search for a {self.search.target}, {self.duration_s} s per trial"
         elif self.rate:
-            load += f", {self.rate:,g} operations per second"
+            load += f", {self.rate:,g} {FIXED_RATE}"
         load += ", with retries" * self.has_retries
         counts = {"concurrency": str(self.concurrency), "workers": str(self.placement.count)}
         return {"load": load, **counts, **self.workload.settings()}
 
 
-@contextmanager
-def executed(
-    test: LoadTest,
-    target: Target,
-    progress: Progress,
-    manifest: ManifestWriter | None = None,
-    on_leftovers: Callable[[str], None] = lambda _: None,
-) -> Iterator[Outcome]:
-    """Preload, measure and read back. The cleanup follows the block, which saves the outcome.
+@dataclass(slots=True)
+class PreparedRun:
+    """A test whose workers are running, and whose objects are preloaded."""
 
-    If the run completes `manifest`, it keeps its objects. `run_bucket` describes `on_leftovers`.
+    test: LoadTest
+    target: Target
+    bucket: RunBucket
+    swarm: Swarm
+    preload: Recording
+    workers: ExitStack
+
+    def measure(self, shape: Shape, rate: float | None, show: Callable[[str], None]) -> Outcome:
+        """Generate load. A run can have several measurements."""
+        test, target = self.test, self.target
+        started = datetime.now(UTC).isoformat(timespec="seconds")
+        sampler = Sampler(target.pids, target.metrics)
+        sampler.start()
+        try:
+            result = self.swarm.measure(shape, rate, show)
+        finally:
+            sampler.stop()
+        machine = f"{platform.platform()}, {os.cpu_count()} cores"
+        return Outcome(
+            target=target.name,
+            profile=test.name,
+            shape="rate search" if test.search else test.shape.value,
+            started=started,
+            duration_s=result.duration_s,
+            warm_up_s=shape.warm_up_s,
+            worker_count=test.placement.count,
+            machine=", ".join(test.placement.hosts) or machine,
+            recording=result.recording,
+            samples=sampler.samples(result.start_s, result.duration_s),
+            users=tuple(result.users),
+            steps=tuple(shape.steps) if isinstance(shape, Knee) else (),
+            knee=shape.knee if isinstance(shape, Knee) else None,
+            product=target.product,
+            settings=test.settings(),
+            required=test.workload.required_requests(),
+        )
+
+    def finish(
+        self, outcome: Outcome, progress: Progress, manifest: ManifestWriter | None = None
+    ) -> Outcome:
+        """Read the objects back, stop the workers, and check the thresholds.
+
+        If the run completes `manifest`, it keeps its objects.
+        """
+        test, target, bucket, swarm = self.test, self.target, self.bucket, self.swarm
+        outcome.recording.add(self.preload)
+        with progress.step("reading back", typical_duration="seconds"):
+            outcome.recording.add(swarm.read_back())
+        if manifest is not None:
+            place = bucket.name, bucket.prefix, not test.workload.bucket
+            manifest.begin(Header(FORMAT_VERSION, target.name, outcome.started, *place))
+            manifest.add(swarm.entries())
+            if manifest.entry_count and not swarm.problem:
+                manifest.finish()
+                bucket.is_kept = True
+                progress.log(f"keeping s3://{bucket.name}/{bucket.prefix}")
+        self.workers.close()
+        gone = connection_problem(target, test.workload.bucket or None, bucket.prefix)
+        outcome = replace(
+            outcome, aborted=swarm.problem, wrong_features=bucket.wrong_features, gone=gone
+        )
+        return _checked(outcome, test)
+
+
+@contextmanager
+def prepared_run(
+    test: LoadTest, target: Target, progress: Progress, on_leftovers: Callable[[str], None]
+) -> Iterator[PreparedRun]:
+    """Start the workers and preload. The cleanup follows the block. See also `run_bucket`.
 
     Raises:
         LoadTestError: The measurement could not start.
@@ -110,70 +175,47 @@ def executed(
         with progress.step("starting workers and preloading", typical_duration="seconds") as show:
             swarm = stack.enter_context(running_swarm(test.placement, target.accounts[0]))
             preload = swarm.preload(plan, show)
+        yield PreparedRun(test, target, bucket, swarm, preload, stack)
+
+
+@contextmanager
+def executed(
+    test: LoadTest,
+    target: Target,
+    progress: Progress,
+    manifest: ManifestWriter | None = None,
+    on_leftovers: Callable[[str], None] = lambda _: None,
+) -> Iterator[Outcome]:
+    """Preload, measure and read back. The cleanup follows the block, which saves the outcome.
+
+    Raises:
+        LoadTestError: The measurement could not start.
+    """
+    with prepared_run(test, target, progress, on_leftovers) as run:
         if test.search:
-            outcome = _search(test, test.search, swarm, target, progress)
+            outcome = _search(run, test.search, progress)
         else:
-            outcome = _measure(test, swarm, target, progress)
-        outcome.recording.add(preload)
-        with progress.step("reading back", typical_duration="seconds"):
-            outcome.recording.add(swarm.read_back())
-        if manifest is not None:
-            place = bucket.name, bucket.prefix, not test.workload.bucket
-            manifest.begin(Header(FORMAT_VERSION, target.name, outcome.started, *place))
-            manifest.add(swarm.entries())
-            if manifest.entry_count and not swarm.problem:
-                manifest.finish()
-                bucket.is_kept = True
-                progress.log(f"keeping s3://{bucket.name}/{bucket.prefix}")
-        stack.close()
-        gone = connection_problem(target, test.workload.bucket or None, bucket.prefix)
-        outcome = replace(
-            outcome, aborted=swarm.problem, wrong_features=bucket.wrong_features, gone=gone
-        )
-        yield _checked(outcome, test)
+            outcome = _measure(run, test.rate, progress)
+        yield run.finish(outcome, progress, manifest)
 
 
-def _measure(test: LoadTest, swarm: Swarm, target: Target, progress: Progress) -> Outcome:
+def _measure(run: PreparedRun, rate: float | None, progress: Progress) -> Outcome:
+    test = run.test
     shape = make_shape(test.shape, test.concurrency, test.duration_s)
-    started = datetime.now(UTC).isoformat(timespec="seconds")
-    load = f"{test.rate:,g} per second" if test.rate else test.shape.value
+    load = f"{rate:,g} per second" if rate else test.shape.value
     duration = "minutes" if isinstance(shape, Knee) else f"{shape.duration_s:.0f} s"
-    sampler = Sampler(target.pids, target.metrics)
-    with progress.step(f"{test.name}, {load}, on {target.name}", typical_duration=duration) as show:
-        sampler.start()
-        try:
-            result = swarm.measure(shape, test.rate, show)
-        finally:
-            sampler.stop()
-    return Outcome(
-        target=target.name,
-        profile=test.name,
-        shape="rate search" if test.search else test.shape.value,
-        started=started,
-        duration_s=result.duration_s,
-        warm_up_s=shape.warm_up_s,
-        worker_count=test.placement.count,
-        machine=", ".join(test.placement.hosts) or f"{platform.platform()}, {os.cpu_count()} cores",
-        recording=result.recording,
-        samples=sampler.samples(result.start_s, result.duration_s),
-        users=tuple(result.users),
-        steps=tuple(shape.steps) if isinstance(shape, Knee) else (),
-        knee=shape.knee if isinstance(shape, Knee) else None,
-        product=target.product,
-        settings=test.settings(),
-        required=test.workload.required_requests(),
-    )
+    title = f"{test.name}, {load}, on {run.target.name}"
+    with progress.step(title, typical_duration=duration) as show:
+        return run.measure(shape, rate, show)
 
 
-def _search(
-    test: LoadTest, search: RateSearch, swarm: Swarm, target: Target, progress: Progress
-) -> Outcome:
+def _search(run: PreparedRun, search: RateSearch, progress: Progress) -> Outcome:
     """Return the best trial. Wrong data or a stall ends the search, unlike mere errors."""
-    best = None
+    best, swarm = None, run.swarm
     while True:
         rate = search.next_rate()
         assert rate is not None
-        outcome = _checked(_measure(replace(test, rate=rate), swarm, target, progress), test)
+        outcome = _checked(_measure(run, rate, progress), run.test)
         total = merged(outcome.operations().values())
         fatal = [swarm.problem] if swarm.problem else outcome.recording.wrong_bytes
         # A minimum throughput applies to the result, and would fail the first trials.

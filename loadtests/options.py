@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
+from loadtests.comparison.changes import TOLERANCE_PERCENT
+from loadtests.comparison.intervals import PAIRS_MAX
 from loadtests.errors import LoadTestError
 from loadtests.execution import UNLIMITED_RATE, LoadTest
 from loadtests.plan import READ_BACK_S_DEFAULT
@@ -17,10 +20,11 @@ from loadtests.worker_processes import Placement
 from loadtests.workload import CONTENDED, PROFILES, REQUEST_NAMES
 from loadtests.workload_file import load_workload
 from rucket_platform.command_line import number, positive_int
-from rucket_platform.targets.selection import add_options
+from rucket_platform.targets.selection import SERVER_OPTIONS, add_access_options, add_options
 
 MASTER_PORT = 5557
 _USERS, _USERS_AT_FIXED_RATE = 16, 128
+_ROUNDS_MIN = 10
 _POSITIVE = number(0.001, 10_000_000)
 
 
@@ -97,7 +101,110 @@ def add_search_options(parser: argparse.ArgumentParser) -> None:
     _add_shared_options(parser)
 
 
+def add_alternate_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options of `alternate`, which has two targets and so no single master or manifest."""
+    parser.set_defaults(
+        latency_ms=None, shape=ShapeName.STEADY, keep=None, expect_workers=0, listen=None
+    )
+    _add_load_options(parser)
+    kinds = "an endpoint, a stack, or the path of a `rucket` program for a temporary server"
+    parser.add_argument("first", help=f"the baseline: {kinds}")
+    parser.add_argument("second", help="the store that is compared with the baseline")
+    parser.add_argument(
+        "--rate", metavar="N", type=_POSITIVE, help="send N requests per second in each round"
+    )
+    parser.add_argument(
+        "--rounds",
+        metavar="N",
+        type=_round_count,
+        default=40,
+        help=f"rounds on each store, from {_ROUNDS_MIN} to {PAIRS_MAX} (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--round-s",
+        dest="duration_s",
+        metavar="N",
+        type=positive_int,
+        default=1,
+        help="duration of each round (default: 1)",
+    )
+    add_gate_options(parser)
+    group = parser.add_argument_group("access", "these apply to both stores, except to a program")
+    add_access_options(group)
+    group.add_argument(
+        "--second-users", metavar="FILE", type=Path, help="replaces --users for the second store"
+    )
+    group.add_argument(
+        "--second-aws-profile", metavar="NAME", help="replaces --aws-profile for the second store"
+    )
+
+
+def add_gate_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that all comparisons have."""
+    parser.add_argument(
+        "--fail-on-regression",
+        metavar="PERCENT",
+        type=number(0, 1000),
+        nargs="?",
+        const=TOLERANCE_PERCENT,
+        help="exit with 1 if throughput or median latency is more than PERCENT worse (default: "
+        "%(const)g) or p99 three times that, and with 2 if the runs cannot rule that out",
+    )
+    parser.add_argument(
+        "--allow-skips",
+        action="store_true",
+        help="exit with 0 instead of 2 if an operation has too little evidence",
+    )
+    parser.add_argument(
+        "--report",
+        metavar="DIR",
+        type=Path,
+        default=Path("dist/load-comparison"),
+        help="default: %(default)s",
+    )
+
+
+def _round_count(text: str) -> int:
+    if not _ROUNDS_MIN <= (count := positive_int(text)) <= PAIRS_MAX:
+        raise argparse.ArgumentTypeError(f"expected {_ROUNDS_MIN} to {PAIRS_MAX} rounds")
+    return count
+
+
 def _add_shared_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--report", metavar="DIR", type=Path, default=Path("dist/load"), help="default: dist/load"
+    )
+    parser.add_argument(
+        "--keep",
+        metavar="FILE",
+        type=Path,
+        help="keep the objects, and write their manifest to this new file for `check`",
+    )
+    parser.add_argument(
+        "--allow-skips",
+        action="store_true",
+        help="exit with 0 instead of 2 if the server does not support the workload",
+    )
+    add = _add_load_options(parser).add_argument
+    add(
+        "--expect-workers",
+        metavar="N",
+        type=positive_int,
+        default=0,
+        help="wait for N workers that you start with the `worker` command",
+    )
+    add(
+        "--listen",
+        metavar="HOST:PORT",
+        type=address,
+        help=f"unauthenticated address for those workers (default: {LOOPBACK}:{MASTER_PORT})",
+    )
+    add_options(parser)
+    parser.epilog = "The load spreads over all addresses of a name, and over --endpoint URL,URL."
+
+
+def _add_load_options(parser: argparse.ArgumentParser) -> argparse._ArgumentGroup:
+    """Add the options that describe the load, and return the group of the load generators."""
     parser.add_argument(
         "profile", metavar="PROFILE|FILE", help=f"a workload file, or one of {', '.join(PROFILES)}"
     )
@@ -107,15 +214,6 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
         type=positive_int,
         help=f"number of users, each with one request at a time (default: {_USERS}, or "
         f"{_USERS_AT_FIXED_RATE} per worker at a fixed rate)",
-    )
-    parser.add_argument(
-        "--report", metavar="DIR", type=Path, default=Path("dist/load"), help="default: dist/load"
-    )
-    parser.add_argument(
-        "--keep",
-        metavar="FILE",
-        type=Path,
-        help="keep the objects, and write their manifest to this new file for `check`",
     )
 
     add = parser.add_argument_group("workload", "these override the profile or file").add_argument
@@ -162,13 +260,9 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
         help="also repeat measured requests after throttling and server errors. Latency includes "
         "the pauses",
     )
-    add(
-        "--allow-skips",
-        action="store_true",
-        help="exit with 0 instead of 2 if the server does not support the workload",
-    )
 
-    add = parser.add_argument_group("load generators").add_argument
+    generators = parser.add_argument_group("load generators")
+    add = generators.add_argument
     add(
         "--workers",
         metavar="N",
@@ -184,21 +278,32 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
         help="run the workers on these hosts. RUCKET_SSH replaces the ssh command",
     )
     add("--remote-command", metavar="COMMAND", help="path of rucketctl on the SSH hosts")
-    add(
-        "--expect-workers",
-        metavar="N",
-        type=positive_int,
-        default=0,
-        help="wait for N workers that you start with the `worker` command",
-    )
-    add(
-        "--listen",
-        metavar="HOST:PORT",
-        type=address,
-        help=f"unauthenticated address for those workers (default: {LOOPBACK}:{MASTER_PORT})",
-    )
-    add_options(parser)
-    parser.epilog = "The load spreads over all addresses of a name, and over --endpoint URL,URL."
+    return generators
+
+
+def store_options(options: argparse.Namespace) -> tuple[argparse.Namespace, argparse.Namespace]:
+    """Return the options of `alternate` as the options of one run for each store."""
+
+    def select(store: str, users: Path | None, aws_profile: str | None) -> argparse.Namespace:
+        is_url = "://" in store
+        is_program = not is_url and "/" in store and not store.endswith((".yaml", ".yml"))
+        if is_program and not shutil.which(store):
+            raise LoadTestError(f"{store} is not a program. Pass the path of a `rucket` program.")
+        chosen: dict[str, object] = {
+            "endpoint": store if is_url else None,
+            "stack": None if is_url or is_program else store,
+            "program": Path(store) if is_program else None,
+            "users": users,
+            "aws_profile": aws_profile,
+        }
+        if is_program:
+            chosen |= dict.fromkeys(SERVER_OPTIONS)
+        return argparse.Namespace(**vars(options) | chosen)
+
+    first = select(options.first, options.users, options.aws_profile)
+    if options.second_users or options.second_aws_profile:
+        return first, select(options.second, options.second_users, options.second_aws_profile)
+    return first, select(options.second, options.users, options.aws_profile)
 
 
 def load_test(options: argparse.Namespace) -> LoadTest:

@@ -13,12 +13,15 @@ from loadtests.rate_search import RateSearch
 from loadtests.recording import AUXILIARY, Operation, Recording, Stall, merged
 from loadtests.samples import Sample
 from loadtests.shapes import Step
+from loadtests.spread import Spread, default_round_s, figures_by_round
 from loadtests.thresholds import TOTAL, Check
 from rucket_platform.errors import UnreadableFile
 from rucket_platform.settings_file.text_file import read_text
 
 FORMAT_VERSION = 1
 FILE_NAME = "results.json"
+FIXED_RATE = "operations per second"
+"""The setting `load` has these words if the run had a fixed rate."""
 FIGURES = {
     "requests": "requests",
     "throughput": "/s",
@@ -48,6 +51,7 @@ class Outcome:
         aborted: Why the run ended early, such as a lost worker.
         search: The trials of a rate search. The other fields then describe the best trial.
         leftovers: The test data that the cleanup could not delete.
+        round_s: The duration of each round, if the run has alternated with another run.
     """
 
     target: str
@@ -72,6 +76,7 @@ class Outcome:
     aborted: str = ""
     search: RateSearch | None = None
     leftovers: tuple[str, ...] = ()
+    round_s: int = 0
 
     @property
     def measured_s(self) -> float:
@@ -105,6 +110,15 @@ class Outcome:
         operations[TOTAL] = merged(operations.values())
         return {name: self.figures_of(found) for name, found in operations.items()}
 
+    def spread(self) -> Spread:
+        """Return the figures of each complete round after the warm-up."""
+        round_s = self.round_s or default_round_s(self.measured_s)
+        starts = range(int(self.warm_up_s), int(self.duration_s) - round_s + 1, round_s)
+        rounds = [self.recording.totals(start_s, start_s + round_s) for start_s in starts]
+        has_fixed_rate = FIXED_RATE in self.settings.get("load", "")
+        figures = figures_by_round(rounds, round_s, has_fixed_rate=has_fixed_rate)
+        return Spread(self.settings, figures)
+
     def figures_of(self, operation: Operation) -> dict[str, Any]:
         """Return the values of `FIGURES` for an operation or an endpoint."""
         seconds, waits = max(self.measured_s, 1e-9), operation.waits
@@ -124,6 +138,7 @@ def to_json(outcome: Outcome, verdict: Mapping[str, object] | None = None) -> st
         "format_version": FORMAT_VERSION,
         "verdict": verdict,
         "figures": outcome.figures(),
+        "spread": outcome.spread(),
         **{entry.name: getattr(outcome, entry.name) for entry in fields(outcome)},
         "recording": outcome.recording.to_plain(),
     }
@@ -139,6 +154,8 @@ def read_outcome(path: Path) -> Outcome:
     file = path / FILE_NAME if path.is_dir() else path
     try:
         content: dict[str, Any] = json.loads(read_text(file))
+        if "changes" in content:
+            raise LoadTestError(f"{path} holds a comparison. Pass the report directory of a run.")
         if "verdict" in content and not content["figures"]:
             raise LoadTestError(f"the run in {path} was skipped: {content['verdict']['summary']}")
         if content["format_version"] != FORMAT_VERSION:

@@ -48,15 +48,9 @@ _FSYNC = "rucket_wal_fsync_duration_seconds"
 def report_files(outcome: Outcome) -> dict[str, str | bytes]:
     """Return the report's files by name."""
     judgment = judge(outcome)
-    verdict = {
-        "exit_code": int(judgment.exit_code),
-        "summary": judgment.summary,
-        "problems": judgment.problems,
-        "warnings": judgment.warnings,
-    }
     return {
         "index.html": html(_report(outcome, judgment)),
-        FILE_NAME: to_json(outcome, verdict),
+        FILE_NAME: to_json(outcome, judgment.to_plain()),
         "junit.xml": junit_xml(judgment.cases),
     }
 

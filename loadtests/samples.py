@@ -10,8 +10,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import httpx
-import psutil
-from prometheus_client.parser import text_string_to_metric_families
+lazy import psutil
+lazy from prometheus_client.parser import text_string_to_metric_families
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.clients.outbound_proxy import proxy_for

@@ -49,6 +49,15 @@ class Judgment:
         passed = {ExitCode.PASSED: True, ExitCode.FAILED: False}.get(self.exit_code)
         return Verdict(passed if self.cases else None, self.summary, is_incomplete=passed is None)
 
+    def to_plain(self) -> dict[str, object]:
+        """Return the verdict of a results file."""
+        return {
+            "exit_code": int(self.exit_code),
+            "summary": self.summary,
+            "problems": self.problems,
+            "warnings": self.warnings,
+        }
+
 
 def case(suite: str, name: str, problems: Sequence[str], result: Result = Result.FAILED) -> Case:
     """Return a case that has the outcome `result` if there are problems, and passes otherwise."""

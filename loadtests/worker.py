@@ -6,13 +6,17 @@ module. The master starts local workers as `python -m loadtests.worker`.
 
 from __future__ import annotations
 
+import gc
 import warnings
 
 # Locust overrides the warning filters, and then warns about its own use of its dependencies.
 with warnings.catch_warnings(record=True):
+    gc.disable()  # The collections during this import, and after it, would free nothing.
     from locust import User, runners, task
 
-import gc
+    gc.freeze()
+    gc.enable()
+
 import itertools
 import logging
 import resource
@@ -29,12 +33,12 @@ from gevent.fileobject import FileObjectPosix
 from locust.env import Environment
 
 from loadtests.errors import LoadTestError
-from loadtests.generator.engine import Engine
-from loadtests.generator.users import WorkerContext
 from loadtests.plan import COMMAND, PROTOCOL_VERSION, REPORT, TUNNEL_READY, Period, Plan
 from loadtests.shapes import REPORT_LAG_S
 from loadtests.tunnel import LOOPBACK, relay
 from rucket_platform.targets.target import Account
+lazy from loadtests.generator.engine import Engine
+lazy from loadtests.generator.users import WorkerContext
 
 _ENTRIES_PER_REPORT = 5000
 

@@ -44,6 +44,10 @@ requests-gate: .venv/installed ## Fail if a request calls many more functions th
 uploads-gate: .venv/installed ## Fail if boto3's uploads over TLS call many more functions per MiB than the stored baseline
 	@.venv/bin/python -m tests.benchmarks.upload_gate $(ARGS)
 
+.PHONY: bench-comparison
+bench-comparison: .venv/installed ## Count the false and the missed alarms of `rucketctl load alternate`: ARGS="--trials 5"
+	@.venv/bin/python -m tests.benchmarks.comparison_trials $(ARGS)
+
 .PHONY: bench-blobs
 bench-blobs: .venv/installed ## Measure durable blob writes per second, as files and in segments
 	@.venv/bin/python -m tests.benchmarks.blob_writes $(ARGS)

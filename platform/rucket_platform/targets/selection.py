@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 from rucket_platform.errors import TargetError
 from rucket_platform.targets.aws_configuration import AwsConfiguration
-from rucket_platform.targets.local_server import local_server
 from rucket_platform.targets.product import identify
 from rucket_platform.targets.reachability import check_reachable
-from rucket_platform.targets.stack import stack_target
 from rucket_platform.targets.target import Target
 from rucket_platform.targets.users_file import read_users_file
+lazy from rucket_platform.targets.local_server import local_server
+lazy from rucket_platform.targets.stack import stack_target
 
 if TYPE_CHECKING:
     import argparse
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     from rucket_platform.targets.local_server import UserSpec
     from rucket_platform.tools.progress import Progress
     from rucket_platform.topology import SettingValue
+
+SERVER_OPTIONS = ("users", "region", "aws_profile", "ca_bundle", "product", "addressing_style")
+"""The options that describe an existing server."""
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -39,6 +42,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     exclusive.add_argument(
         "--stack", metavar="NAME|FILE", help="name or stack file of a deployed stack"
     )
+    add_access_options(group)
+
+
+def add_access_options(group: argparse._ActionsContainer) -> None:
+    """Add the options that say how to reach the selected server."""
     group.add_argument(
         "--users",
         metavar="FILE",
@@ -98,6 +106,7 @@ def selected_target(
     bucket: str | None = None,
     prefix: str = "",
     pacer: Pacer | None = None,
+    program: Path | None = None,
 ) -> Iterator[Target]:
     """Yield a reachable target for the options. A local server runs until the context exits.
 
@@ -109,6 +118,7 @@ def selected_target(
         bucket: The existing bucket that the run uses, if any. See `check_reachable`.
         prefix: The parent of the run's prefix in `bucket`.
         pacer: Limits the rate of the requests, including those of the check.
+        program: The `rucket` program of a local server. By default, it is that of this package.
 
     Raises:
         TargetError: The target does not respond or rejects the credentials.
@@ -118,6 +128,8 @@ def selected_target(
     target = external_target(options, progress)
     if target is None:
         with local_server(settings, users) as server:
+            if program is not None:
+                server.plan = replace(server.plan, command=(str(program.absolute()),))
             progress.log("starting a Rucket server for this run")
             yield identify(replace(server.start(), pacer=pacer))
         return
@@ -154,7 +166,7 @@ def external_target(options: argparse.Namespace, progress: Progress) -> Target |
         )
     else:
         # Otherwise, a gate would pass for a temporary server instead of the intended server.
-        for name in ("users", "region", "aws_profile", "ca_bundle", "product", "addressing_style"):
+        for name in SERVER_OPTIONS:
             if given.get(name):
                 raise TargetError(
                     f"--{name.replace('_', '-')} describes an existing server. Select that server "

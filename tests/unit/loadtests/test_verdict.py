@@ -5,19 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from loadtests.comparison import Comparison
+from loadtests.comparison.runs import Comparison
 from loadtests.outcome import Outcome, read_outcome, to_json
 from loadtests.rate_search import RateSearch, Trial
 from loadtests.recording import Recording, Stall, WorkerLoad
 from loadtests.verdict import judge
-from rucket_platform.reports.page import html
 
 
 def run(count=1000, latency_ms=10, cpu_s=1, verified_reads=1, **changes):
     recording = Recording(verified_reads=verified_reads, workers=[WorkerLoad(9, cpu_s, 0)])
     recording.stalls["http://a"] = Stall(0.1, 2)
-    for _ in range(count):
-        recording.record(5, "GetObject", latency_ms, 1, "")
+    for number in range(count):
+        recording.record(1 + number % 9, "GetObject", latency_ms, 1, "")
     outcome = Outcome("target", "small", "steady", "today", 10, 1, 1, "here", recording)
     return replace(outcome, **{"settings": {"concurrency": "16"}} | changes)
 
@@ -31,7 +30,7 @@ def searched(rate):
     [
         ({"required": ("ListObjectsV2",)}, 2, "no ListObjectsV2 succeeded"),
         ({"verified_reads": 0}, 2, "no write was read back"),
-        ({"warm_up_s": 6}, 2, "no request succeeded"),
+        ({"warm_up_s": 10}, 2, "no request succeeded"),
         ({"aborted": "lost worker"}, 2, "lost worker"),
         ({"wrong_features": ("range reads: wrong",)}, 1, "range reads: wrong"),
     ],
@@ -57,7 +56,7 @@ def test_a_busy_generator_causes_a_warning():
 @pytest.mark.parametrize(
     ("changes", "exit_code", "text"),
     [
-        ({"count": 950}, 0, "Regressions: none"),
+        ({"count": 950}, 0, "Unchanged: total throughput, GetObject."),
         ({"count": 630}, 1, "regression: total throughput changed by -37%"),
         ({"count": 3}, 1, "regression: total throughput"),
         ({"latency_ms": 12}, 1, "regression: GetObject p50_ms"),
@@ -77,7 +76,7 @@ def test_the_regression_gate(changes, exit_code, text):
 def test_a_comparison_without_a_gate_never_says_passed():
     comparison = Comparison(run(), run(count=630))
     assert (comparison.judgment.exit_code, comparison.judgment.verdict.label) == (0, "Measured")
-    assert "concurrency" in html(comparison.report())
+    assert "concurrency" in comparison.files()["index.html"]
 
 
 def test_searches_are_compared_by_their_highest_rate(tmp_path):
@@ -88,9 +87,11 @@ def test_searches_are_compared_by_their_highest_rate(tmp_path):
 
 def test_results_of_earlier_releases_can_be_compared(tmp_path):
     content = json.loads(to_json(run()))
-    for name in "verdict figures product settings required wrong_features aborted search".split():
+    newer = "verdict figures spread round_s product settings required wrong_features aborted search"
+    for name in newer.split():
         del content[name]
-    content["recording"] = {"by_second": [[5, "GetObject", [[400, 200]], [], 9]], "wrong_bytes": []}
+    by_second = [[second, "GetObject", [[400, 200]], [], 9] for second in range(10)]
+    content["recording"] = {"by_second": by_second, "wrong_bytes": []}
     (tmp_path / "results.json").write_text(json.dumps(content))
     assert Comparison(read_outcome(tmp_path), read_outcome(tmp_path), 10).judgment.exit_code == 0
 

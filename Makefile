@@ -29,7 +29,7 @@ LIST_TARGETS := awk 'BEGIN {FS = ":.*\#\# "} /^\#\#@/ {printf "\n%s\n", substr($
 
 .PHONY: up
 up: .venv/installed ## Deploy a stack with `pulumi up` and print its endpoints (the default, STACK=local, runs on this machine)
-	@$(RUCKETCTL) up --stack $(STACK)
+	@$(RUCKETCTL) up --stack $(STACK) $(ARGS)
 
 .PHONY: verify
 verify: .venv/installed ## Check the deployed stack
@@ -40,8 +40,8 @@ status: .venv/installed ## Show the regions and the state of their nodes
 	@$(RUCKETCTL) status --stack $(STACK)
 
 .PHONY: down
-down: .venv/installed ## Stop and remove the regions. The stack file determines whether data is kept
-	@$(RUCKETCTL) down --stack $(STACK)
+down: .venv/installed ## Stop and remove the regions. Erasing their data needs `data: delete`, and a yes or ARGS=--yes
+	@$(RUCKETCTL) down --stack $(STACK) $(ARGS)
 
 ##@ Verify
 

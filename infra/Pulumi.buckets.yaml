@@ -3,7 +3,7 @@
 # `aws s3api put-bucket-…` takes, written in YAML.
 config:
   rucket:topology:
-    data: delete
+    data: keep
     encryption: {} # generate a master key for SSE-S3
     regions:
       - name: home

@@ -2,7 +2,7 @@
 # A three-node cluster with a bucket and a user.
 config:
   rucket:topology:
-    data: delete
+    data: keep
     encryption: {} # generate a master key for SSE-S3
     regions:
       - name: home

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# A single server with a bucket and a user. Destroying the stack deletes its data.
+# A single server with a bucket and a user, for a trial. `down` offers to erase its data.
 config:
   rucket:topology:
     data: delete

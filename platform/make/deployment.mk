@@ -42,11 +42,11 @@ finish: .venv/installed ## Finalize an upgrade, one region at a time. You cannot
 
 .PHONY: rollback
 rollback: .venv/installed ## Roll hosts and pods back to the previous release, unless the upgrade is finalized
-	@$(RUCKETCTL) rollback --stack $(STACK)
+	@$(RUCKETCTL) rollback --stack $(STACK) $(ARGS)
 
 .PHONY: preview
 preview: .venv/installed ## Show what `make up` would change, or why it would be refused
-	@$(RUCKETCTL) preview --stack $(STACK)
+	@$(RUCKETCTL) preview --stack $(STACK) $(ARGS)
 
 .PHONY: reboot
 reboot: .venv/installed ## Reboot the hosts, for example for a new kernel. Each host waits until it is safe to stop

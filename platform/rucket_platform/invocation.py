@@ -54,6 +54,14 @@ def command(name: str, stack: str | None = None, **options: str) -> str:
     return shlex.join([launcher, name, *flags])
 
 
+def confirmed_command(name: str, stack: str | None = None) -> str:
+    """Return a command line with `--yes`. Plain `pulumi` gives that option another meaning."""
+    line = command(name, stack)
+    if uses_make():
+        return f"{line} ARGS=--yes"
+    return f"{_PROGRAM} {name} --yes" if _launcher() == PLAIN_PULUMI else f"{line} --yes"
+
+
 def program(name: str) -> str:
     """Return the command for running an installed program, such as `rucket` or `python`."""
     return (

@@ -24,6 +24,7 @@ from docker.models.containers import Container
 from mypy_boto3_s3 import S3Client
 
 from rucket_platform.clients.container_engine import connect_engine
+from rucket_platform.provider.erasure import CONSENT
 from tests.support.server import free_port_pair, free_ports
 from tests.support.terminal import Answer, Terminal
 
@@ -76,13 +77,14 @@ class Project:
         return [sys.executable, *module, *arguments]
 
     def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
-        """The environment of a user who has nothing set up."""
+        """The environment of a user who has set up nothing but the consent to erase data."""
         kept = {key: value for key, value in os.environ.items() if not key.startswith("PULUMI_")}
         server = os.environ.get("RUCKET_SERVER") or str(Path(sys.executable).parent / "rucket")
         return {
             **kept,
             "RUCKET_INFRA_DIR": str(self.infra),
             "RUCKET_SERVER": server,
+            CONSENT: "yes",
             **(extra or {}),
         }
 
@@ -106,7 +108,9 @@ class Project:
         """A shell in the project's directory, where `make` means this stack."""
         return Terminal(self.directory, {**self.environment(extra), "STACK": STACK}, examples)
 
-    def pulumi(self, *arguments: str, expect: int = 0) -> Answer:
+    def pulumi(
+        self, *arguments: str, expect: int = 0, extra: Mapping[str, str] | None = None
+    ) -> Answer:
         """Type `pulumi …` in `infra/`, as the manual says."""
         if self._shell is None:
             evaluated = f'eval "$({shlex.join(self.command("env"))})" && env -0'
@@ -116,7 +120,7 @@ class Project:
             self._shell = dict(line.split("=", 1) for line in lines)
         pulumi = shutil.which("pulumi", path=self._shell["PATH"])
         assert pulumi is not None
-        answer = _run([pulumi, *arguments], self.infra, self._shell)
+        answer = _run([pulumi, *arguments], self.infra, {**self._shell, **(extra or {})})
         assert answer.code == expect, answer.all
         return answer
 

@@ -10,6 +10,8 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.connection import Connection
+from rucket_platform.provider.erasure import CONSENT
+from rucket_platform.provider.plan.items import CONTENTS
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.wait import wait_until
 from tests.deploy.project import s3_client
@@ -25,7 +27,7 @@ class PulumiWorld:
         base: A topology whose regions have no contents.
     """
 
-    accidents = ("down", "partial_destroy", "stale_state", "manual_key")
+    accidents = ("down", "partial_destroy", "stale_state", "manual_key", "option")
 
     def __init__(self, project, terminal, base):
         self._project, self._terminal, self._base = project, terminal, base
@@ -35,13 +37,16 @@ class PulumiWorld:
         self._state = project.state / "pulumi" / "state"
         self._backup = project.directory / "state-backup"
 
-    def run(self, command, topology, variables, *, is_interrupted=False):
+    def run(self, command, topology, variables, *, is_interrupted=False, option=None):
         assert not is_interrupted
         regions = [self._nodes[region["name"]] | region for region in topology["regions"]]
         for region in regions if not topology["replicate"] else ():
             if "nodes" in region:
                 region["nodes"] = [_without(node, "geo_port") for node in region["nodes"]]
         self._project.declare({**self._base, **topology, "regions": regions})
+        if option is not None:
+            return Outcome(self._up_with(option))
+        variables = {CONSENT: "yes", **variables}
         settings = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
         text = self._terminal.type(f"{settings} make -s {command} 2>&1 || echo FAILED").out
         is_done = not text.endswith("FAILED\n")
@@ -50,13 +55,38 @@ class PulumiWorld:
             self._outputs = json.loads(outputs)["regions"]
         return Outcome(text, is_done, "is up to date" in text)
 
+    def _up_with(self, option):
+        up, contents = "pulumi up --yes --skip-preview", "'**:Contents::*'"
+        line = {
+            "exclude": f"{up} --exclude {contents}",
+            "exclude_variable": f"PULUMI_OPTION_EXCLUDE={contents} {up}",
+            "no_consent": f"{CONSENT}= {up}",
+        }.get(option, up)
+        if line == up:
+            self._set_in_state(option, is_set=True)
+        text = self._type_in_project(f"export {CONSENT}=yes; {line} 2>&1 || true")
+        if line == up:
+            self._set_in_state(option, is_set=False)
+        return text
+
+    def _set_in_state(self, option, *, is_set):
+        state = json.loads(self._type_in_project("pulumi stack export"))
+        for resource in state["deployment"]["resources"]:
+            if resource["type"] == CONTENTS:
+                resource[option] = is_set
+        (file := self._project.directory / "edited-state.json").write_text(json.dumps(state))
+        self._type_in_project(f"pulumi stack import --file {shlex.quote(str(file))}")
+
+    def _type_in_project(self, line):
+        return self._terminal.type(f'(eval "$(make -s env)" && cd infra && {{ {line}; }})').out
+
     def down(self, *, is_partial):
         if not is_partial:
             self._terminal.type("make -s down")
             return
         pulumi = '(eval "$(make -s env)" && cd infra && pulumi --non-interactive {})'.format
         resources = json.loads(self._terminal.type(pulumi("stack export")).out)["deployment"]
-        urn = next(it["urn"] for it in resources["resources"] if it["type"].endswith(":Bucket"))
+        urn = next(it["urn"] for it in resources["resources"] if it["type"] == CONTENTS)
         self._terminal.type(pulumi(f"state protect --yes {shlex.quote(urn)}"))
         self._terminal.type(pulumi("destroy --yes --skip-preview --exclude-protected"))
         self._terminal.type(pulumi("state unprotect --yes --all"))
@@ -161,6 +191,7 @@ def edit(world, seed, steps, **options):
 EVERY_SUBSTRATE = (
     (None, ["remove_bucket", "rotate"]),
     ("down", ["remove_user", "make_private"]),
+    ("option", []),
     ("manual_key", ["remove_user"]),
 )
 """Steps that read the ledger and the servers in each way that differs between substrates."""

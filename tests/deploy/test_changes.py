@@ -28,7 +28,7 @@ def test_a_program_that_drops_its_deployment_removes_nothing_until_the_region_is
     project.declare({"data": "delete", "regions": [{**eu, "s3_region": "europe"}]})
     assert "Restore `s3_region: eu`" in project.terminal().type("make preview", expect=2).err
     (project.infra / "__main__.py").write_text("")
-    refused = project.pulumi("up", "--yes", "--skip-preview", expect=1).all
+    refused = project.run("up", "--yes", expect=1).all
 
     assert "RUCKET_LOST_REGIONS=eu" in refused
     assert project.pid("eu", "eu-1") == pid

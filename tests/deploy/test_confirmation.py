@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import pytest
 
+from rucket_platform.provider.erasure import CONSENT
 from tests.deploy.project import region
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -29,7 +30,7 @@ def up_on_terminal(project, answer):
         process = subprocess.Popen(
             project.command("up"),
             cwd=project.directory,
-            env=project.environment({"CI": "", "TERM": "dumb"}),
+            env=project.environment({"CI": "", "TERM": "dumb", CONSENT: ""}),
             stdin=terminal,
             stdout=terminal,
             stderr=terminal,
@@ -44,8 +45,6 @@ def up_on_terminal(project, answer):
 
 
 def test_an_erasure_waits_for_the_operator(project):
-    with (project.infra / "Pulumi.yaml").open("a") as file:
-        file.write("rucketctl: {confirm: true}\n")
     eu, us = region("eu"), region("us")
     project.declare({"regions": [eu, us], "data": "delete"})
     project.run("up")

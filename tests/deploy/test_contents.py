@@ -1,7 +1,6 @@
 """What lives in a region: buckets, users and their access keys."""
 
 import json
-import shutil
 
 import pytest
 
@@ -63,12 +62,8 @@ def test_down_and_up_give_back_contents_on_kept_data(project: Project) -> None:
     assert body == b"miaow"
 
 
-@pytest.mark.skipif(shutil.which("jq") is None, reason="jq isn't installed")
 @pytest.mark.slow
-def test_what_exists_can_be_imported(project: Project) -> None:
-    """`pulumi import` takes over a bucket and a user that were made by hand; declared then, they
-    are the same resources.
-    """
+def test_a_declaration_adopts_what_exists(project: Project) -> None:
     eu = region("eu", buckets=[{"name": "declared"}])
     project.declare({"regions": [eu]})
     project.run("up")
@@ -76,27 +71,13 @@ def test_what_exists_can_be_imported(project: Project) -> None:
     create_bucket(s3_client(outputs), "photos")
     _admin(outputs).create_user("bob", display_name="Bob", email=None)
 
-    project.terminal({"PULUMI_SKIP_CONFIRMATIONS": "true"}).type(
-        'eval "$(make -s env)"; cd infra\n'
-        "region=$(pulumi stack export | jq -r '.deployment.resources[] | "
-        'select(.type=="rucket:platform:Region" and (.urn|endswith("::eu"))).urn\')\n'
-        "provider=$(pulumi stack export | jq -r '.deployment.resources[] | "
-        'select(.type=="pulumi:providers:rucket" and (.urn|endswith("::eu"))).urn\')\n'
-        "pulumi import rucket:platform:Bucket eu-photos photos --parent region=$region "
-        "--provider provider=$provider --protect=false --generate-code=false\n"
-        "pulumi import rucket:platform:User eu-bob bob --parent region=$region "
-        "--provider provider=$provider --protect=false --generate-code=false"
-    )
     eu["buckets"].append({"name": "photos"})
     eu["users"] = [{"name": "bob", "display_name": "Bob", "access_keys": 0}]
     project.declare({"regions": [eu]})
     declared = project.run("up")
 
-    for resource in ("bucket eu-photos", "user eu-bob"):
-        for effect in ("added", "replaced", "removed"):
-            assert f"{resource} {effect}" not in declared.err
-    assert _urn(project, "rucket:platform:Bucket", "eu-photos")
-    assert _urn(project, "rucket:platform:User", "eu-bob")
+    for thing in ("bucket photos", "user bob"):
+        assert f"= adopted {thing}" in declared.err
 
 
 @pytest.mark.long

@@ -5,7 +5,8 @@ import shutil
 
 import pytest
 
-from tests.deploy.project import STACK, Project, region, region_of_three, s3_client
+from rucket_platform.provider.erasure import CONSENT
+from tests.deploy.project import Project, region, region_of_three, s3_client
 
 pytestmark = pytest.mark.slow
 
@@ -92,40 +93,30 @@ def test_an_up_that_finishes_a_replacement_deletes_nothing_on_the_old_nodes(proj
     assert project.s3("eu").list_buckets()["Buckets"] == []
 
 
-def test_nothing_is_erased_without_the_stack_file(project: Project) -> None:
-    topology = {"data": "delete", "regions": [region("eu")]}
-    project.declare(topology)
+def test_a_destroy_without_consent_erases_nothing(project: Project) -> None:
+    project.declare({"data": "delete", "regions": [region("eu")]})
     project.run("up")
     project.pulumi("preview", "--expect-no-changes")
-    file, refusal = project.infra / f"Pulumi.{STACK}.yaml", "deployed from a stack file"
 
-    file.write_text("")
-    assert refusal in project.run("down", expect=1).err
-    file.unlink()
-    assert refusal in project.pulumi("destroy", "--yes", "--skip-preview", expect=1).all
+    kept = project.pulumi("destroy", "--yes", "--skip-preview", extra={CONSENT: ""})
 
-    project.declare(topology)
-    assert "Erased the data of node eu-1" in project.run("down").all
-
-
-def test_a_protected_or_excluded_bucket_is_not_erased(project):
-    eu = region("eu")
-    project.declare({"regions": [eu | {"buckets": [{"name": "photos", "force_destroy": True}]}]})
+    assert "Kept the data of node eu-1" in kept.all
     project.run("up")
-    s3 = project.s3("eu")
-    s3.put_object(Bucket="photos", Key="a", Body=b"kept")
-    resources = json.loads(project.pulumi("stack", "export").out)["deployment"]["resources"]
-    (urn,) = (each["urn"] for each in resources if each["type"] == "rucket:platform:Bucket")
-    project.pulumi("state", "protect", "--yes", urn)
-    project.declare({"regions": [eu]})
+    erased = project.terminal({CONSENT: ""}).type(
+        'eval "$(make -s env)"; cd infra; RUCKET_CONFIRM_ERASE=yes pulumi destroy --yes'
+    )
+    assert "Erased the data of node eu-1" in erased.all
 
-    assert "protected" in project.run("up", expect=1).all
-    assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
 
-    project.pulumi("state", "unprotect", "--yes", urn)
-    refused = project.pulumi("up", "--yes", "--skip-preview", "--exclude", urn, expect=1)
-    assert "would erase bucket photos" in refused.all
-    project.declare({"regions": [eu | {"buckets": [{"name": "photos"}, {"name": "photos-2"}]}]})
-    refused = project.pulumi("up", "--yes", "--refresh=false", "--target", f"{urn}-2", expect=1)
-    assert "run `up` without `--target`" in refused.all
-    assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+def test_a_destroy_leaves_protected_contents_and_their_node_running(project: Project) -> None:
+    project.declare({"data": "delete", "regions": [region("eu", buckets=[{"name": "photos"}])]})
+    project.run("up")
+    terminal = project.terminal()
+    terminal.type('eval "$(make -s env)"; cd infra')
+    state = json.loads(terminal.type("pulumi stack export").out)["deployment"]
+    (urn,) = (each["urn"] for each in state["resources"] if each["type"].endswith(":Contents"))
+    terminal.type(f"pulumi state protect --yes '{urn}'")
+
+    assert "protected" in project.run("down", "--yes", expect=1).err
+
+    project.s3("eu").head_bucket(Bucket="photos")

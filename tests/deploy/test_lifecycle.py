@@ -11,6 +11,7 @@ import httpx
 import psutil
 import pytest
 
+from rucket_platform.provider.erasure import CONSENT
 from rucket_platform.substrates.process_identity import identify, live_process
 from tests.deploy.long_runs import on_every_substrate_in_long_runs
 from tests.deploy.project import (
@@ -97,7 +98,7 @@ def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     replaced = terminal.type("pulumi preview")
     project.run("up")
 
-    assert "~ 2 to update" in in_place.out  # The provider gets the new port.
+    assert "~ 1 to update" in in_place.out
     assert "logging" in in_place.out
     assert "1 to replace" in replaced.out
     assert live_process(old) is None
@@ -158,7 +159,7 @@ def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
     project.declare({"regions": [eu, us]})
     added = project.pulumi("up", "--yes")
 
-    assert "+ 5 created" in added.out
+    assert "+ 4 created" in added.out
     assert project.pid("eu", "eu-1") == eu_pid
     regions = project.regions()
     assert sorted(regions) == ["eu", "us"]
@@ -167,9 +168,10 @@ def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
 
 @pytest.mark.parametrize("program", ["rucketctl", pytest.param("pulumi", marks=pytest.mark.slow)])
 def test_data_is_erased_only_if_the_stack_file_still_permits_it(project, program):
-    def remove():
-        is_plain = program == "pulumi"
-        return project.pulumi("destroy", "--yes") if is_plain else project.run("down")
+    def remove(consent="yes"):
+        if program == "pulumi":
+            return project.pulumi("destroy", "--yes", extra={CONSENT: consent})
+        return project.run("down", "--yes")  # `rucketctl` also reads the stack file.
 
     eu = region("eu")
     data = project.node_directory("eu", "eu-1") / "data"
@@ -177,7 +179,7 @@ def test_data_is_erased_only_if_the_stack_file_still_permits_it(project, program
     project.run("up")
 
     project.declare({"data": "keep", "regions": [eu]})
-    assert "Erased" not in remove().all
+    assert "Erased" not in remove(consent="").all
     assert (data / "rucket.json").exists()
 
     project.declare({"data": "delete", "regions": [eu]})

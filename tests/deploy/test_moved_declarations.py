@@ -67,8 +67,8 @@ def test_moved_contents_are_kept_until_their_last_declaration_is_removed(project
     preview, up = (stack.run(command, eu={}, us=_CONTENTS) for command in ("preview", "up"))
 
     stack.assert_intact(declared_in="us")
-    assert "bucket eu-photos would be removed from the stack\n" in preview.err
-    assert "access keys of eu-alice removed from the stack\n" in up.err
+    assert "bucket us-photos would be added to the stack\n" in preview.err
+    assert "removed" not in preview.err + up.err
     assert not re.search(r"- (delete|erase|remove) ", preview.err + up.err)
     assert "is up to date" in project.run("preview").out
 

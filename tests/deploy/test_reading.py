@@ -8,8 +8,8 @@ import pytest
 from pydantic import TypeAdapter
 
 from rucket_platform.components.output_types import StackOutputs
+from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.stacks.local_state import local_resources
-from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.workspace import Workspace
 from tests.deploy.project import COMMAND_TIMEOUT_S, STACK, region, s3_client
 

@@ -76,7 +76,7 @@ def test_the_command_deploys_a_template_and_tests_it(terminal, venv):
     assert "rucketctl conformance run" in terminal.type("rucketctl conformance run --help").out
     assert "no previous release" in terminal.type("rucketctl rollback", expect=1).err
     terminal.type("rucketctl finish")
-    terminal.type("rucketctl down")
+    terminal.type("rucketctl down --yes")
 
     assert (_directory(terminal) / "dist" / "load" / "index.html").exists()
     assert list(venv.rglob(".rucket")) == []

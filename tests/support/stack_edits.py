@@ -5,6 +5,7 @@
 3. After a successful `up`, removed users and grants work in no region.
 4. `preview` predicts every refusal and deletion. A refused `up` changes nothing.
 5. Reverting a failed edit succeeds without variables, and a second `up` changes nothing.
+6. An `up` with one of Pulumi's protective options, or without consent, loses no object or key.
 
 The expectations come from the stack files alone. `World` is either Pulumi with real servers, or the
 plan with servers in memory.
@@ -17,6 +18,7 @@ from typing import Protocol
 
 _ALLOW = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
 _BUCKETS, _USERS = ("photos", "reports", "scratch"), ("app", "batch", "partner")
+OPTIONS = ("protect", "retainOnDelete", "exclude", "exclude_variable", "no_consent")
 _EMPTY_BUCKET, _ACCOUNT = "scratch", "partner"
 
 
@@ -34,7 +36,9 @@ class World(Protocol):
     accidents: tuple[str, ...]
     """The methods of `Editor` that this world supports, besides the edits."""
 
-    def run(self, command, topology, variables, *, is_interrupted=False) -> Outcome: ...
+    def run(
+        self, command, topology, variables, *, is_interrupted=False, option=None
+    ) -> Outcome: ...
     def down(self, *, is_partial) -> None: ...
     def save_state(self) -> None: ...
     def restore_state(self) -> None: ...
@@ -243,6 +247,23 @@ class Editor:
                 key = self._world.add_key(holders[0], user)
                 for region in holders if self._applied.replicate else holders[:1]:
                     self._manual_keys[region, user] = key
+
+    def _option(self, _spec):
+        """Remove things in an `up` with an option that must keep them, and revert the edit."""
+        if not self._is_running:
+            return
+        option, reduced = self._random.choice(OPTIONS), deepcopy(self._applied)
+        reduced.buckets = {
+            name: bucket
+            for name, bucket in reduced.buckets.items()
+            # A copy that has left the stack would need a declaration of its own to return.
+            if option == "retainOnDelete" and bucket["others"]
+        }
+        if option not in ("retainOnDelete", "no_consent"):
+            reduced.users = {}
+        self.log.append(f"option: {option}")
+        self.log.append(self._world.run("up", reduced.topology(), {}, option=option).text)
+        self._apply(self._applied)
 
     def _interrupt(self, spec):
         """Stop an `up` that only adds things, and revert the edit."""

@@ -174,7 +174,7 @@ def test_a_healthy_copy_passes_and_keeps_the_other_objects(pair):
 
 
 def test_a_changed_setting_and_stalled_copies_fail(pair):
-    pair.keys.delete(pair.link.access_key_id, pair.key)
+    AdminClient(pair.keys._connection).delete_service_key(pair.link.access_key_id)
     try:
         results = pair.verify(timeout_s=1, tags={"a": "b"})
     finally:

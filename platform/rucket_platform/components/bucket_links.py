@@ -15,7 +15,8 @@ import pulumi
 
 from rucket_platform.components.host_address import merged_tables, with_addresses
 from rucket_platform.components.pod_secrets import with_secret_setting
-from rucket_platform.provider.contents.routing_resources import BucketRouting, CopyKey, CopySecret
+from rucket_platform.provider.plan.items import Item
+from rucket_platform.provider.resources import ContentsArgs, CopySecret, CopySecretArgs, Routing
 from rucket_platform.settings_file.replication_section import (
     REPLICATION,
     address_settings,
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket_platform import topology
+    from rucket_platform.components.contents import Items
     from rucket_platform.components.host_address import HostAddress
     from rucket_platform.components.region import Region
     from rucket_platform.provider.resources import Certificates
@@ -45,7 +47,10 @@ class BucketLinks:
         opts: pulumi.ResourceOptions,
     ) -> None:
         self._topology, self._addresses, self._certificates = declared, addresses, certificates
-        self._secrets = {link: CopySecret(link, opts) for link in copy_links(declared)}
+        self._secrets = {
+            link: CopySecret(str(link), CopySecretArgs(link.key_version), opts)
+            for link in copy_links(declared)
+        }
 
     def with_targets(self, region: topology.Region) -> topology.Region:
         """Return the region with its replication targets, which contain Pulumi outputs."""
@@ -60,41 +65,42 @@ class BucketLinks:
             region = with_secret_setting(region, REPLICATION, "targets", text)
         return replace(region, settings={**region.settings, REPLICATION: section})
 
-    def create(self, regions: Mapping[str, Region]) -> list[pulumi.Resource]:
-        """Declare the keys and the settings, once all regions have been declared."""
-        keys = {
-            link: CopyKey(link, secret, regions[link.destination].after_buckets(link.bucket))
+    def keys_in(self, region: str) -> Items:
+        """Return the items for the keys with which other regions copy buckets to a region."""
+        return {
+            Item.COPY_KEY.named(str(link)): {
+                "bucket": link.bucket,
+                "source": link.source,
+                "destination": link.destination,
+                "policy": link.policy,
+                "secret_access_key": secret.secret_access_key,
+            }
             for link, secret in self._secrets.items()
+            if link.destination == region
         }
-        resources: list[pulumi.Resource] = [*keys.values()]
-        for region in self._topology.regions:
-            for bucket in region.buckets:
-                needed = [
-                    key
-                    for link, key in keys.items()
-                    if (link.bucket, link.source) == (bucket.name, region.name)
-                ]
-                if needed or bucket.routing:
-                    resources.append(self._create_routing(regions, region, bucket, needed))
-        return resources
 
-    def _create_routing(
-        self,
-        regions: Mapping[str, Region],
-        region: topology.Region,
-        bucket: topology.Bucket,
-        keys: list[CopyKey],
-    ) -> BucketRouting:
-        declared, own = self._topology, regions[region.name]
-        peers = [other for other in regions.values() if declared.replicate and other is not own]
-        options = pulumi.ResourceOptions(depends_on=keys)
-        return BucketRouting(
-            f"{region.name}/{bucket.name}",
-            bucket.name,
-            routing_of(declared, region, bucket),
-            [peer.connection for peer in peers],
-            pulumi.ResourceOptions.merge(own.after_buckets(*own.buckets), options),
-        )
+    def create_routing(self, regions: Mapping[str, Region]) -> list[Routing]:
+        """Declare the settings, once all regions have been declared."""
+        declared, resources = self._topology, []
+        for region in declared.regions:
+            own = regions[region.name]
+            links = [link for link in self._secrets if link.source == region.name]
+            peers = [other for other in regions.values() if declared.replicate and other is not own]
+            items = {
+                Item.ROUTING.named(bucket.name): {
+                    "bucket": bucket.name,
+                    "peers": [peer.connection for peer in peers] or None,
+                    **routing_of(declared, region, bucket),
+                }
+                for bucket in region.buckets
+                if bucket.routing or any(link.bucket == bucket.name for link in links)
+            }
+            if items:
+                needed = [own, *(regions[link.destination] for link in links)]
+                opts = pulumi.ResourceOptions(parent=own, depends_on=[it.contents for it in needed])
+                args = ContentsArgs(region.name, own.connection, items)
+                resources.append(Routing(region.name, args, opts))
+        return resources
 
     def _target(self, link: CopyLink) -> pulumi.Input[dict[str, Any]]:
         return merged_tables(

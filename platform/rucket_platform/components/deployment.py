@@ -24,7 +24,7 @@ from rucket_platform.components.host_region import (
     create_check,
     create_shared_secrets,
 )
-from rucket_platform.components.identity import declare_identity, stable_name
+from rucket_platform.components.identity import declare_identity, qualified_stack, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
 from rucket_platform.components.kubernetes_region import (
@@ -35,7 +35,7 @@ from rucket_platform.components.kubernetes_region import (
 from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
-from rucket_platform.components.removals import contents_digest, create_removals, declared_contents
+from rucket_platform.components.removals import create_removals, declared_contents
 from rucket_platform.components.restores import check_restore
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
@@ -50,8 +50,6 @@ from rucket_platform.provider.resources import (
     EndpointArgs,
     MasterKeys,
     MasterKeysArgs,
-    RemovalGuard,
-    RemovalGuardArgs,
     Replication,
     ReplicationArgs,
 )
@@ -124,7 +122,14 @@ class Deployment(pulumi.ComponentResource):
         self._layouts = layouts
         self._check = ChangeCheck(
             stable_name(name, "changes"),
-            ChangeCheckArgs(layouts, owner, declared_key_digests(topology) or None, self._contents),
+            ChangeCheckArgs(
+                layouts,
+                owner,
+                declared_key_digests(topology) or None,
+                self._contents,
+                qualified_stack(),
+                topology.data.value,
+            ),
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
@@ -150,13 +155,7 @@ class Deployment(pulumi.ComponentResource):
             list(self._guarded),
         )
         self.monitoring, services = create_monitoring(monitored, self._child_options())
-        self._guarded += services
-        removal_guard = RemovalGuard(
-            f"{name}-removal",
-            RemovalGuardArgs([region.name for region in topology.regions]),
-            pulumi.ResourceOptions(parent=self, depends_on=[*self._guarded, *endpoints]),
-        )
-        self._guard_master_keys(removal_guard)
+        self._guard_master_keys([*self._guarded, *services, *endpoints])
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
 
@@ -230,13 +229,13 @@ class Deployment(pulumi.ComponentResource):
         if topology.replicate:
             for region in regions.values():
                 region.save_keys(regions.values())
-        self._guarded += [one for region in regions.values() for one in region.guarded]
         self._catch_ups += [one for region in regions.values() for one in region.catch_ups]
-        self._guarded += self._links.create(regions)
-        needed = [self._check, *self._guarded, *(one.provider for one in regions.values())]
-        create_removals(
-            self._name, topology, regions, pulumi.ResourceOptions(parent=self, depends_on=needed)
+        self._guarded += [region.contents for region in regions.values()]
+        self._guarded += self._links.create_routing(regions)
+        after_contents = pulumi.ResourceOptions(
+            parent=self, depends_on=[self._check, *self._guarded]
         )
+        self._removals = create_removals(self._name, topology, regions, after_contents)
         self._region_components += regions.values()
         return {one.name: regions[one.name].outputs for one in topology.regions}
 
@@ -257,7 +256,7 @@ class Deployment(pulumi.ComponentResource):
             "owner": self._owner,
             "layouts": self._layouts,
             "master_keys": self._keys,
-            "contents_digest": contents_digest(self._contents[region.name]),
+            "copy_keys": self._links.keys_in(region.name),
         }
 
     def _create_master_keys(self, opts: pulumi.ResourceOptions) -> DeliveredKeys | None:
@@ -269,7 +268,7 @@ class Deployment(pulumi.ComponentResource):
         self._guarded.append(resource)
         return DeliveredKeys(declared, resource)
 
-    def _guard_master_keys(self, last: pulumi.Resource) -> None:
+    def _guard_master_keys(self, last: Sequence[pulumi.Resource]) -> None:
         """Declare the resource that a destroy deletes first, which refuses if keys are unsaved."""
         declared = self._args.topology
         backups = sorted(filter(None, map(_outside_backup, declared.regions)))
@@ -287,7 +286,9 @@ class Deployment(pulumi.ComponentResource):
             stack=pulumi.get_stack(),
             data=declared.data.value,
         )
-        options = pulumi.ResourceOptions(parent=self, depends_on=[last, *self._region_components])
+        options = pulumi.ResourceOptions(
+            parent=self, depends_on=[*last, self._removals, *self._region_components]
+        )
         MasterKeys(f"{self._name}-key-guard", args, options)
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:

@@ -17,6 +17,11 @@ def stable_name(deployment: str, role: str) -> str:
     return role if deployment == pulumi.get_stack() else f"{deployment}-{role}"
 
 
+def qualified_stack() -> str:
+    """Return the running stack in the form `ORGANIZATION/PROJECT/STACK`."""
+    return f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
+
+
 def declare_identity(
     name: str, opts: pulumi.ResourceOptions | None
 ) -> tuple[dict[str, Any], pulumi.ResourceOptions]:
@@ -29,7 +34,7 @@ def declare_identity(
     parent_types: pulumi.Input[str] = "" if parent is None else _type_prefix(parent)
     identity = Identity(
         stable_name(name, "identity"),
-        IdentityArgs(f"{pulumi.get_organization()}/{project}/{stack}", parent_types),
+        IdentityArgs(qualified_stack(), parent_types),
         pulumi.ResourceOptions(),
     )
     former_urn = identity.former_parent_types.apply(

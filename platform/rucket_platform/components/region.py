@@ -7,33 +7,26 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.contents import Items, declared_items
 from rucket_platform.components.host_address import merged_tables
-from rucket_platform.components.iam_records import IamRecords
 from rucket_platform.components.restores import pause_for_restore
+from rucket_platform.provider.plan.items import Item
 from rucket_platform.provider.resources import (
-    AccessKey,
-    Bucket,
     CatchUp,
     CatchUpArgs,
     Certificates,
+    Contents,
+    ContentsArgs,
     Credentials,
     CredentialsArgs,
     HelmRelease,
     HostNode,
     HostSecrets,
-    Intent,
-    IntentArgs,
     KeyBackup,
     KeyBackupArgs,
     Node,
     NodeArgs,
-    RegionProvider,
-    RegionProviderArgs,
     Replication,
-    User,
-    UserArgs,
-    UserKeys,
-    UserKeysArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_settings
 from rucket_platform.settings_file.device_section import device_settings, machine_settings
@@ -41,7 +34,6 @@ from rucket_platform.settings_file.geo_section import GEO, geo_address, region_a
 from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
 from rucket_platform.substrates.local_process import code_fingerprint
-from rucket_platform.topology import CanonicalIdOf
 from rucket_platform.topology.encryption import ENCRYPTION
 
 if TYPE_CHECKING:
@@ -64,7 +56,7 @@ class SharedArgs:
 
     replication: Replication | HostSecrets
     topology: topology.Topology
-    user_keys: dict[str, UserKeys] = field(default_factory=dict)
+    user_keys: dict[str, pulumi.Output[Any]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +78,7 @@ class RegionArgs:
         owner: The identity with which the deployment claims the nodes.
         layouts: The layouts of all regions, which locate the saved access keys.
         master_keys: The generated master keys, if the stack declares `encryption`.
-        contents_digest: Set if the plan of a `Deployment` removes the region's contents.
+        copy_keys: The items for the keys with which other regions copy buckets to this region.
     """
 
     region: topology.Region
@@ -103,7 +95,7 @@ class RegionArgs:
     owner: Mapping[str, Any] | None = None
     layouts: Sequence[dict[str, Any]] = ()
     master_keys: DeliveredKeys | None = None
-    contents_digest: str | None = None
+    copy_keys: Items = field(default_factory=dict)
 
 
 class Region(pulumi.ComponentResource):
@@ -112,12 +104,9 @@ class Region(pulumi.ComponentResource):
     Attributes:
         outputs: `endpoints`, `access_key_id`, `secret_access_key` and `metrics`. Also `users`
             and `consoles` if any are declared, and `authority` if clients need a CA certificate.
-        guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes are excluded
-            so that `pulumi state delete` still works on them. Each node has its own removal check.
-        buckets: The bucket resources, by bucket name.
+        contents: The resource with the region's buckets and identities.
         access_keys: The keys of each user that the region declares.
         catch_ups: The resources that wait until the region serves clients.
-        provider: The provider of the region's contents.
         connection: The fields of a `Connection` to the region.
     """
 
@@ -130,16 +119,13 @@ class Region(pulumi.ComponentResource):
         self._name = name
         self._args = args
         self._credentials = self._create_credentials()
-        self.guarded: list[pulumi.Resource] = [self._credentials]
         self._nodes = self._create_nodes()
-        self.buckets: dict[str, Bucket] = {}
         self.access_keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
         self.catch_ups = self._create_catch_ups()
         self.connection = self._connection()
-        self.provider = self._create_provider()
         self._has_saved_keys = False
-        contents = self._create_contents()
-        if args.deployment is None or args.contents_digest is None:
+        self.contents = self._create_contents(args.copy_keys)
+        if args.deployment is None:
             self.save_keys([])
         self.outputs = {
             "endpoints": [node.endpoint for node in self._nodes],
@@ -147,17 +133,12 @@ class Region(pulumi.ComponentResource):
             "secret_access_key": pulumi.Output.secret(self._credentials.secret_access_key),
             "metrics": [node.metrics for node in self._nodes],
             "s3_region": args.region.s3_region,
-            **{key: value for key, value in contents.items() if value},
+            **self._content_outputs(),
             **self._consoles(),
             **self._ca_outputs(),
             **self._location_outputs(),
         }
         self.register_outputs(self.outputs)
-
-    def after_buckets(self, *names: str) -> pulumi.ResourceOptions:
-        """Return the options for a resource in this region that needs the given buckets."""
-        needed = pulumi.ResourceOptions(depends_on=[self.buckets[name] for name in names])
-        return pulumi.ResourceOptions.merge(self._contents_options, needed)
 
     def save_keys(self, peers: Iterable[Region]) -> None:
         """Save the keys of this region's users and of its peers' users with this region's nodes.
@@ -168,8 +149,8 @@ class Region(pulumi.ComponentResource):
         layouts = self._key_locations([self._args.region])
         if keys and layouts and not self._has_saved_keys:
             self._has_saved_keys = True
-            # The provider waits for the nodes, even if the region has no contents.
-            opts = pulumi.ResourceOptions(parent=self, depends_on=[self.provider])
+            # The contents wait for the nodes, even if the region declares none.
+            opts = pulumi.ResourceOptions(parent=self, depends_on=[self.contents])
             KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, keys), opts)
 
     def _consoles(self) -> dict[str, Any]:
@@ -306,96 +287,68 @@ class Region(pulumi.ComponentResource):
             "bind": geo_address(node, self._args.bind),
         }
 
-    def _create_contents(self) -> dict[str, Any]:
-        """Create the buckets, users and IAM resources, and return their outputs."""
-        region = self._args.region
-        data = self._create_data_marker()
-        if not region.has_contents:
-            return {}
-        opts = self._contents_options = self._content_options(data)
-        iam = IamRecords(self._name, region, opts, self._key_locations(self._sharing_regions()))
-        self.guarded += iam.resources.values()
-        users = {user.name: self._create_user(user, iam, opts) for user in region.users}
-        canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
-        for bucket in region.buckets:
-            settings = _resolve_user_references(bucket.settings, canonical_ids)
-            # The server refuses to repeat a grant to a deleted user or role before it exists again.
-            policy = str(bucket.settings.get("policy"))
-            principals = [
-                each
-                for name, each in iam.resources.items()
-                if name.startswith(("user/", "role/")) and f"/{name.partition('/')[2]}'" in policy
-            ]
-            options = pulumi.ResourceOptions.merge(
-                opts, pulumi.ResourceOptions(depends_on=principals)
-            )
-            resource = self.buckets[bucket.name] = Bucket(
-                f"{self._name}-{bucket.name}",
-                bucket.name,
-                force_destroy=bucket.force_destroy,
-                opts=_retained(options) if bucket.is_retained else options,
-                settings=settings,
-            )
-            self.guarded.append(resource)
-        return {"users": users, "roles": iam.role_arns}
-
-    def _create_user(
-        self, user: topology.User, records: IamRecords, opts: pulumi.ResourceOptions
-    ) -> dict[str, Any]:
-        name = f"{self._name}-{user.name}"
-        if user.is_iam:
-            iam = records.users[user.name]
-            self.access_keys[user.name] = iam.access_keys
-            return {
-                "canonical_id": iam.user_id,
-                "access_keys": pulumi.Output.secret(iam.access_keys),
-            }
-        args = UserArgs(
-            user.name,
-            user.display_name,
-            user.email,
-            user.rate_limits,
-            user.quota_bytes,
-            user.quota_objects,
+    def _create_contents(self, copy_keys: Items) -> Contents:
+        """Declare the contents even if there are none, because the plan may have to remove some."""
+        region, shared = self._args.region, self._args.deployment
+        items = declared_items(region) | copy_keys
+        for user in (each for each in region.users if not each.is_iam):
+            items[Item.KEYS.named(user.name)] = self._account_keys(user)
+        after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
+        pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
+        contents = Contents(
+            self._name,
+            ContentsArgs(
+                region.name, self.connection, items, self._key_locations(self._sharing_regions())
+            ),
+            pulumi.ResourceOptions(parent=self, depends_on=[*pauses, *self.catch_ups]),
         )
-        resource = User(name, args, opts)
-        with_user = pulumi.ResourceOptions(depends_on=[resource])
-        keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))
-        self.guarded += [resource, keys]
-        self.access_keys[user.name] = keys.access_keys
-        return {
-            "canonical_id": resource.canonical_id,
-            "access_keys": [_key_outputs(keys, index) for index in range(user.access_keys)],
-        }
+        for user in region.users:
+            title = (Item.USER if user.is_iam else Item.KEYS).named(user.name)
+            # A run that leaves the contents out has no keys for a new user.
+            keys = contents.field(title, "access_keys").apply(lambda found: found or [])
+            self.access_keys[user.name] = keys
+            if shared is not None and not user.is_iam:
+                shared.user_keys.setdefault(user.name, keys)
+        return contents
 
-    def _create_keys(self, user: topology.User, opts: pulumi.ResourceOptions) -> UserKeys:
-        """Declare a user's keys. Replicating regions that declare the same user share them."""
-        name, shared = f"{self._name}-{user.name}", self._args.deployment
-        counts = {
-            region.name: other.access_keys
+    def _account_keys(self, user: topology.User) -> dict[str, Any]:
+        """Replicating regions that declare the same user share its keys."""
+        count = max(
+            other.access_keys
             for region in self._sharing_regions()
             for other in region.users
             if other.name == user.name
-        }
-        declared = shared.user_keys if shared else {}
-        first, count = declared.get(user.name), max(counts.values())
-        records = [
-            AccessKey(f"{name}-{number}", user.name, number, _retained(opts), is_record=True)
-            for number in range(1, user.access_keys + 1)
-        ]
-        args = UserKeysArgs(
-            user.name,
-            count,
-            inherited=[
-                {"access_key_id": key.access_key_id, "secret_access_key": key.secret_access_key}
-                for key in records
-            ],
-            shared=None if first is None else first.access_keys,
-            layouts=self._key_locations(self._sharing_regions()),
         )
-        keys = UserKeys(name, args, opts)
-        declared.setdefault(user.name, keys)
-        return keys
+        first = self._args.deployment.user_keys.get(user.name) if self._args.deployment else None
+        return {"user": user.name, "key_count": count} | (
+            {} if first is None else {"shared": first}
+        )
+
+    def _content_outputs(self) -> dict[str, Any]:
+        region = self._args.region
+        outputs = {
+            "users": {user.name: self._user_outputs(user) for user in region.users},
+            "roles": {
+                it.name: self._public(Item.ROLE.named(it.name), "arn") for it in region.roles
+            },
+        }
+        return {key: value for key, value in outputs.items() if value}
+
+    def _user_outputs(self, user: topology.User) -> dict[str, Any]:
+        keys = self.access_keys[user.name]
+        if user.is_iam:
+            return {
+                "canonical_id": self._public(Item.USER.named(user.name), "user_id"),
+                "access_keys": pulumi.Output.secret(keys),
+            }
+        return {
+            "canonical_id": self._public(Item.ACCOUNT.named(user.name), "canonical_id"),
+            "access_keys": [_key_outputs(keys, index) for index in range(user.access_keys)],
+        }
+
+    def _public(self, title: str, name: str) -> pulumi.Output[Any]:
+        # One secret key makes the output of all items secret.
+        return pulumi.Output.unsecret(self.contents.field(title, name))
 
     def _sharing_regions(self) -> Sequence[topology.Region]:
         """Return this region and all regions that replicate with it."""
@@ -403,7 +356,7 @@ class Region(pulumi.ComponentResource):
         return shared.topology.regions if shared else [self._args.region]
 
     def _key_locations(self, regions: Sequence[topology.Region]) -> list[dict[str, Any]]:
-        """Return the regions' layouts without their contents, which every user would repeat."""
+        """Return the regions' layouts without their contents, which do not locate the keys."""
         return [
             {**layout, "buckets": {}, "identities": []}
             for layout in self._args.layouts
@@ -420,23 +373,6 @@ class Region(pulumi.ComponentResource):
         inputs = CatchUpArgs(layouts[0], endpoints, args.start_timeout_s, args.region.has_contents)
         return [CatchUp(f"{self._name}-catch-up", inputs, self._child_options())]
 
-    def _create_provider(self) -> RegionProvider:
-        """Declare the provider for the region's contents, even if the region has no contents.
-
-        The state may still list contents. Without a provider for the current nodes, the engine
-        would delete those contents from earlier nodes, which are dead or must be kept.
-        """
-        region = self._args.region
-        after_nodes = pulumi.ResourceOptions(parent=self, depends_on=self._nodes)
-        pauses = pause_for_restore(region, self._args.directory, self._args.image, after_nodes)
-        others = self.connection["other_endpoints"]
-        joined = pulumi.Output.all(*others).apply(" ".join) if others else None
-        return RegionProvider(
-            self._name,
-            RegionProviderArgs(**{**self.connection, "other_endpoints": joined}),
-            pulumi.ResourceOptions(parent=self, depends_on=[*pauses, *self.catch_ups]),
-        )
-
     def _connection(self) -> dict[str, Any]:
         endpoints = [node.endpoint for node in self._nodes]
         if not self._args.region.has_contents:
@@ -451,37 +387,6 @@ class Region(pulumi.ComponentResource):
             **self._ca_outputs(),
         }
 
-    def _create_data_marker(self) -> pulumi.Resource:
-        """Return a resource that the engine deletes whenever the region's data leaves the stack.
-
-        A cluster's first node cannot serve this purpose, because the data outlives that node.
-        Neither can the region, because a partial `pulumi destroy` keeps the region's component.
-        """
-        # Without contents, the marker has no dependencies, so that `pulumi state delete` works on
-        # a node. The marker must still exist, or the engine would not delete the last contents.
-        nodes = self._nodes if self._args.region.has_contents else []
-        opts = pulumi.ResourceOptions(parent=self, depends_on=nodes)
-        marker = pulumi.ComponentResource("rucket:platform:RegionData", self._name, None, opts)
-        marker.register_outputs({})
-        has_one_copy = len(self._nodes) == 1 and self._args.deployment is None
-        return self._nodes[0] if has_one_copy else marker
-
-    def _content_options(self, data: pulumi.Resource) -> pulumi.ResourceOptions:
-        args, needed = self._args, list[pulumi.Resource](self._nodes)
-        if args.contents_digest is not None:
-            intent = IntentArgs(args.region.name, args.contents_digest, self.connection)
-            opts = pulumi.ResourceOptions(parent=self, depends_on=[self.provider])
-            needed.append(Intent(f"{self._name}-intent", intent, opts))
-        # Outside a deployment, and after a downgrade, the provider deletes the contents itself.
-        # These options keep it from emptying a destroyed region or deleting shared contents.
-        return pulumi.ResourceOptions(
-            parent=self,
-            provider=self.provider,
-            depends_on=needed,
-            deleted_with=data,
-            retain_on_delete=args.contents_digest is None and args.deployment is not None,
-        )
-
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self)
 
@@ -491,8 +396,10 @@ def _without_dependencies(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
     return pulumi.Output(set(), value, output.is_known(), output.is_secret())
 
 
-def _key_outputs(keys: UserKeys, index: int) -> dict[str, pulumi.Output[Any]]:
-    key = keys.access_keys.apply(lambda found: found[index] if index < len(found or ()) else {})
+def _key_outputs(keys: pulumi.Output[Any], index: int) -> dict[str, pulumi.Output[Any]]:
+    key: pulumi.Output[dict[str, str]] = keys.apply(
+        lambda found: found[index] if index < len(found or ()) else {}
+    )
     return {
         "access_key_id": pulumi.Output.unsecret(key.apply(lambda one: one.get("access_key_id"))),
         # An imported key has no secret.
@@ -500,19 +407,3 @@ def _key_outputs(keys: UserKeys, index: int) -> dict[str, pulumi.Output[Any]]:
             key.apply(lambda one: one.get("secret_access_key"))
         ),
     }
-
-
-def _retained(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
-    """Return options that keep a bucket or key on the server when its resource is deleted."""
-    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(retain_on_delete=True))
-
-
-def _resolve_user_references(value: Any, canonical_ids: Mapping[str, Any]) -> Any:
-    """Replace the user references in a bucket's settings with canonical IDs."""
-    if isinstance(value, CanonicalIdOf):
-        return canonical_ids[value.user]
-    if isinstance(value, list):
-        return [_resolve_user_references(item, canonical_ids) for item in value]
-    if isinstance(value, dict):
-        return {key: _resolve_user_references(item, canonical_ids) for key, item in value.items()}
-    return value

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 from typing import TYPE_CHECKING, Any
 
 import pulumi
@@ -32,18 +30,9 @@ def declared_contents(topology: Topology) -> dict[str, dict[str, Any]]:
     return contents
 
 
-def contents_digest(contents: Mapping[str, Any]) -> str:
-    """Return a value that changes when a region declares another thing, setting or key count."""
-    things = [
-        (it["kind"], it["name"], it.get("key_count", 0), it.get("settings", []))
-        for it in contents["entries"]
-    ]
-    return hashlib.sha256(json.dumps(sorted(things)).encode()).hexdigest()
-
-
 def create_removals(
     name: str, topology: Topology, regions: Mapping[str, Region], opts: pulumi.ResourceOptions
-) -> None:
+) -> Removals:
     """Declare the resource that follows all contents. `opts` must make it depend on them."""
     connections = {
         each.name: regions[each.name].connection
@@ -54,7 +43,7 @@ def create_removals(
         region_name: {user: _key_ids(keys) for user, keys in region.access_keys.items()}
         for region_name, region in regions.items()
     }
-    Removals(f"{name}-removals", RemovalsArgs(connections, key_ids), opts)
+    return Removals(f"{name}-removals", RemovalsArgs(connections, key_ids), opts)
 
 
 def _key_ids(keys: pulumi.Output[list[dict[str, str]]]) -> pulumi.Output[list[str]]:

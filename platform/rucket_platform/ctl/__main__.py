@@ -36,7 +36,7 @@ _STACK_COMMANDS = {
     "rollback": "roll back an upgrade that has not been finalized",
     "finish": "finalize an upgrade, which rules out a rollback",
     "reboot": "reboot the hosts one at a time",
-    "down": "remove a stack. The stack file determines whether data is kept",
+    "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
 }
 _QUICK_COMMANDS = ("status", "credentials", "outputs")
 _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}

@@ -128,7 +128,7 @@ def _project(directory: Path) -> str:
         "  # Check what really runs before each update, so that `up` restarts nodes that died.",
         "  refresh: always",
         "rucketctl:",
-        "  # On a terminal, `up` asks before it erases data or replaces a machine.",
+        "  # On a terminal, `up` also asks before it replaces a node or a machine.",
         "  confirm: true",
     ]
     return "\n".join(lines) + "\n"

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from rucket_platform.errors import ToolError
+from rucket_platform.provider.engine.operation import start_run
 from rucket_platform.provider.engine.sdk_check import importing_sdk
 
 _USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
@@ -25,8 +26,7 @@ def main() -> None:
 
 
 def _serve() -> None:
-    # The engine starts the provider twice for each region. The cyclic garbage collector would
-    # take a fifth of the import time and find nothing.
+    # The cyclic garbage collector would take a fifth of the import time and find nothing.
     gc.disable()
     try:
         with importing_sdk():
@@ -37,6 +37,7 @@ def _serve() -> None:
         sys.exit(f"error: {error}")
     gc.freeze()
     gc.enable()
+    start_run()
     serve(RucketProvider(LocalSubstrate()), sys.argv[1:], _construct)
 
 

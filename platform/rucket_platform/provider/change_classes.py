@@ -161,7 +161,8 @@ CHANGES = (
         ),
         _IN_PLACE,
         "`up` creates, configures and deletes buckets to match the stack file. To delete or "
-        "rename a bucket that is not empty, first set `force_destroy: true` and run `up`.",
+        "rename a bucket that is not empty, first set `force_destroy: true` and run `up`. "
+        "The `up` that erases the bucket needs your consent.",
     ),
     Change(
         _field_paths(f"{_REGION}.buckets[]", *ROUTING_SETTINGS),

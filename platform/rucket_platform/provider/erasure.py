@@ -1,159 +1,110 @@
-"""Erases data only if both the Pulumi state and the stack file permit it.
+"""Erases data only if the operator has consented in this run.
 
-Pulumi deletes a resource with the inputs of the last `up`. The operator may have changed the stack
-file to `data: keep` since then. Every deletion therefore
-passes through `permitted_state`, which withdraws the permissions that the file no longer gives.
-
-Kubernetes and AWS delete volumes according to a policy that only `up` changes. A deletion there is
-refused until the state and the stack file agree.
-
-A program can also declare the topology in code, and the state then decides alone. The inputs record
-whether the last `up` had a stack file, so that a lost file is not mistaken for such a program.
+`data: delete` and `force_destroy` permit an erasure, but are never enough, because Pulumi deletes a
+resource with the inputs of the last `up`. The consent is a variable, so it never comes from the
+configuration or the state.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
-
-import yaml
+import logging
+import os
+from typing import TYPE_CHECKING, Final
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.invocation import command
-from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.invocation import command, confirmed_command
 from rucket_platform.provider.host_properties import lost_hosts
-from rucket_platform.provider.hosts.host_node import HostNodeKind
-from rucket_platform.provider.regions.helm_release import HelmReleaseKind
-from rucket_platform.provider.services.monitoring import MonitoringKind
-from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.helm_releases import volume_policy
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    from collections.abc import Iterable
 
     from rucket_platform.provider.properties import Properties
 
-IN_STACK_FILE: Final = "in_stack_file"
-"""The input that the provider adds if the stack file declared the topology at the last `up`."""
-ERASING_INPUTS: Final = frozenset({"data", "values", "force_destroy"})
-"""The inputs that can permit a deletion to erase data."""
+CONSENT: Final = "RUCKET_CONFIRM_ERASE"
+"""The environment variable whose value `yes` lets one run erase data."""
+
+_NODE: Final = "rucket:platform:Node"
+_HOST_NODE: Final = "rucket:platform:HostNode"
+_RELEASE: Final = "rucket:platform:HelmRelease"
+_MONITORING: Final = "rucket:platform:Monitoring"
+
+_logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class Consent:
-    """The data that a stack file protects. The default leaves the decision to the state.
-
-    Attributes:
-        keeps_data: Whether the file lacks `data: delete`.
-        has_cloud_volumes: Whether the stack also owns the disks of its hosts.
-        kept_releases: The Kubernetes regions whose chart values retain the volumes, even with
-            `data: delete`.
-        has_topology: Whether the file has a readable `rucket:topology`.
-    """
-
-    keeps_data: bool = False
-    has_cloud_volumes: bool = False
-    kept_releases: frozenset[str] = frozenset()
-    has_topology: bool = False
+def has_consent() -> bool:
+    """Whether the operator has consented to erasing data in this run."""
+    return os.environ.get(CONSENT) == "yes"
 
 
-def read_consent(stack_file: Path | None) -> Consent:
-    """Read the consent from a stack file, which may be invalid in other respects.
-
-    A program that declares its topology in code has no `rucket:topology`. An encrypted topology
-    cannot be read. The state decides alone in both cases.
-
-    Raises:
-        ResourceRefused: The file is too damaged to show whether data may be erased.
-    """
-    if stack_file is None or not stack_file.exists():
-        return Consent()
-    try:
-        config = (yaml.safe_load(read_text(stack_file)) or {}).get("config") or {}
-        topology = config.get("rucket:topology")
-        if isinstance(topology, str):  # `pulumi config set` stores JSON as a string.
-            topology = yaml.safe_load(topology)
-        if topology is None or "secure" in topology:
-            return Consent()
-        return Consent(
-            keeps_data=topology.get("data") != DataRemoval.DELETE,
-            has_cloud_volumes="rucket:aws" in config,
-            kept_releases=_kept_releases(topology),
-            has_topology=True,
-        )
-    except (yaml.YAMLError, AttributeError, KeyError, TypeError) as error:
-        raise ResourceRefused(
-            f"`rucket:topology` in {stack_file.name} is invalid, so Rucket cannot check whether "
-            "data may be erased. No data was erased. Correct the file, and repeat the command. "
-            f"`{command('preview')}` shows the invalid field."
-        ) from error
+def consent_advice(name: str) -> str:
+    """Explain how to give the consent to the command `up` or `down`."""
+    return f"run `{confirmed_command(name)}`, or set {CONSENT}=yes for plain `pulumi`"
 
 
-def declares_topology(stack_file: Path | None) -> bool:
-    """Whether a stack file has a topology from which the consent can be read."""
-    try:
-        return read_consent(stack_file).has_topology
-    except ResourceRefused:
-        return False
-
-
-def require_stack_file(values: Properties, consent: Consent) -> None:
-    """Refuse to erase data if the stack file that declared a resource has lost its topology.
-
-    Raises:
-        ResourceRefused: The stack file is missing, or no longer has a readable topology.
-    """
-    if values.get(IN_STACK_FILE) and may_erase(values) and not consent.has_topology:
-        raise ResourceRefused(
-            "the stack was deployed from a stack file, but that file is missing or has no readable "
-            "`rucket:topology`, so Rucket cannot check whether data may be erased. No data was "
-            "erased. Restore the file, and repeat the command. If your program now declares the "
-            f"topology in another way, run `{command('up')}` first."
-        )
-
-
-def _kept_releases(topology: Any) -> frozenset[str]:
-    return frozenset(
-        str(region.get("name"))
-        for region in topology.get("regions") or ()
-        if volume_policy((region.get("kubernetes") or {}).get("values")) == "Retain"
+def missing_consent(erasures: Iterable[str]) -> ResourceRefused:
+    """Return the error for an update that would take steps such as `erase node a`."""
+    return ResourceRefused(
+        f"This update would {', and '.join(erasures)}. No data was erased. To erase the data, "
+        f"{consent_advice('up')}."
     )
 
 
 def may_erase(state: Properties) -> bool:
     """Whether the state permits the deletion of a resource to erase data."""
-    return (
-        state.get("data") == DataRemoval.DELETE
-        or volume_policy(state.get("values")) == "Delete"
-        or bool(state.get("force_destroy"))
+    return state.get("data") == DataRemoval.DELETE or volume_policy(state.get("values")) == "Delete"
+
+
+def stored_data(token: str, state: Properties) -> str | None:
+    """Describe the data that a resource holds, or return None if it holds only secrets."""
+    if token in (_NODE, _HOST_NODE):
+        return f"the data of node {state['node']} in region {state['region']}"
+    if token == _RELEASE:
+        return f"the volumes of region {state['region']}"
+    return "the stored metrics of Prometheus" if token == _MONITORING else None
+
+
+def require_kept_volumes(token: str, state: Properties, *, keeps_data: bool) -> None:
+    """Refuse a deletion that must not erase, if Kubernetes or a cloud would then erase the volumes.
+
+    Args:
+        keeps_data: Whether the reason is the stack file, as opposed to a missing consent.
+    """
+    has_machine = token == _HOST_NODE and state.get("instance_id") is not None
+    if not may_erase(state) or not (token == _RELEASE or has_machine):
+        return
+    erase = "set `data: delete` and " * keeps_data + consent_advice("down")
+    raise ResourceRefused(
+        f"region {state['region']} was deployed with `data: delete`, so its volumes would be "
+        "erased. No data was erased. To keep the data, set `data: keep`, "
+        + ("remove any chart value `persistence.whenDeleted: Delete`, " * (token == _RELEASE))
+        + f"run `{command('up')}` with the region in the stack file, and then repeat this command. "
+        f"To erase the data, {erase}."
     )
 
 
-def permitted_state(token: str, state: Properties, consent: Consent) -> Properties:
+def permitted_state(token: str, state: Properties, declared: str | None) -> Properties:
     """Return the state with which a resource may be deleted.
 
+    Args:
+        declared: The value of `data` that this run declares, or None in a destroy.
+
     Raises:
-        ResourceRefused: The deletion would erase volumes that the stack file protects.
+        ResourceRefused: An update lacks the consent, or the volumes cannot be kept.
     """
-    if token == BucketKind.token:
+    keeps_data = declared == DataRemoval.KEEP
+    if not may_erase(state) or (has_consent() and not keeps_data):
         return state
-    is_retained = token == HelmReleaseKind.token and state.get("region") in consent.kept_releases
-    if not (consent.keeps_data or is_retained) or not may_erase(state):
-        return state
-    if token == HelmReleaseKind.token or (
-        token == HostNodeKind.token and consent.has_cloud_volumes
-    ):
-        is_release = token == HelmReleaseKind.token
-        raise ResourceRefused(
-            f"the stack file keeps the data, but region {state['region']} was deployed with `data: "
-            "delete`, so its volumes would be erased. No data was erased. To keep the data, "
-            + ("remove any chart value `persistence.whenDeleted: Delete`, " if is_release else "")
-            + f"run `{command('up')}` with the region in the stack file, and then repeat this "
-            "command. To erase the data, set `data: delete`"
-            + (" and remove `persistence.whenDeleted` from the region." if is_retained else ".")
+    data = stored_data(token, state)
+    if data is not None and declared == DataRemoval.DELETE:
+        raise missing_consent([f"erase {data}"])
+    require_kept_volumes(token, state, keeps_data=keeps_data)
+    if data is not None and not keeps_data:
+        _logger.warning(
+            "Kept %s. To erase it, deploy the stack again, and %s.", data, consent_advice("down")
         )
     return {**state, "data": DataRemoval.KEEP.value}
 
@@ -166,16 +117,7 @@ def erased_data(token: str, state: Properties) -> str | None:
     """
     if not may_erase(state) or state.get("status") == NodeStatus.ABSENT:
         return None
-    match token:
-        case HostNodeKind.token if (
-            host := state["hosts"][state["node"]]["name"]
-        ) not in lost_hosts():
-            layout = DiskLayout.from_settings(state["data_dir"], state.get("sections") or {})
-            directories = ", ".join(layout.directories)
-            return f"the data of node {state['node']} in {directories} on host {host}"
-        case MonitoringKind.token:
-            return "the stored metrics of Prometheus"
-        case BucketKind.token:
-            return f"all objects in bucket {state['bucket']}"
-        case _:
-            return None
+    if token == _HOST_NODE and (host := state["hosts"][state["node"]]["name"]) not in lost_hosts():
+        layout = DiskLayout.from_settings(state["data_dir"], state.get("sections") or {})
+        return f"the data of node {state['node']} in {', '.join(layout.directories)} on host {host}"
+    return stored_data(token, state) if token == _MONITORING else None

@@ -23,8 +23,6 @@ from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 
 from rucket_platform.errors import PlatformError
 from rucket_platform.provider.engine import messages
-from rucket_platform.provider.erasure import IN_STACK_FILE
-from rucket_platform.provider.plan.ledger import IN_LEDGER
 from rucket_platform.provider.resource_kind import PartialCreateError
 from rucket_platform.provider.schema.provider_schema import VERSION
 
@@ -60,15 +58,6 @@ class PlainErrorServicer(ProviderServicer):
                 refusal = str(error)
         return await context.abort(grpc.StatusCode.FAILED_PRECONDITION, refusal)
 
-    async def Delete(self, request: Any, context: Any) -> Any:  # noqa: N802 -- the RPC's name
-        """Delete a resource, and pass `IN_STACK_FILE` and `IN_LEDGER` along with its state.
-
-        The SDK omits the inputs. Unlike the state, they are recorded even if nothing has changed.
-        """
-        for marker in (IN_STACK_FILE, IN_LEDGER):
-            request.properties[marker] = marker in request.old_inputs
-        return await super().Delete(request, context)
-
     def __getattribute__(self, name: str) -> Any:
         """Wrap the RPC methods that can raise a `PlatformError`."""
         method = super().__getattribute__(name)
@@ -96,14 +85,14 @@ def _with_plain_errors(
 def _partial_create_trailer(
     error: PartialCreateError, request: Any
 ) -> tuple[tuple[str, bytes], ...]:
-    """Build the gRPC trailer that reports a partially created resource.
+    """Build the gRPC trailer that reports a partially created or updated resource.
 
     The Pulumi SDK has no support for this.
     """
     detail = provider_pb2.ErrorResourceInitFailed(
         id=error.resource_id,
         properties=PropertyValue.marshal_map(error.state),
-        inputs=request.properties,
+        inputs=request.news if hasattr(request, "news") else request.properties,
         reasons=[str(error)],
     )
     status = status_pb2.Status(

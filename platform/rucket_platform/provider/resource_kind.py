@@ -37,7 +37,7 @@ class ReadResult:
 
 
 class PartialCreateError(SubstrateError):
-    """A `create` failed partway. The engine must record the resource so that it can be deleted."""
+    """A `create` or `update` failed partway. The engine must record what it has done so far."""
 
     def __init__(self, reason: str, resource_id: str, state: Properties) -> None:
         super().__init__(reason)
@@ -125,14 +125,10 @@ def require_connection(connection: Connection | None) -> Connection:
     """Return a connection to the region, preferring a node that is ready.
 
     Raises:
-        ResourceRefused: The provider instance is not bound to a region.
+        ResourceRefused: There is no connection, as in a preview.
     """
     if connection is None:
-        raise ResourceRefused(
-            "this resource belongs to a region, so you must pass the region's provider: "
-            "`provider=region.provider` in a program, or `--provider NAME=URN` with `pulumi "
-            "import`"
-        )
+        raise ResourceRefused("the address of the region is not known yet")
     endpoint = first_ready_endpoint((connection.endpoint, *connection.other_endpoints))
     return replace(connection, endpoint=endpoint)
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 
 from rucket_platform.provider.discovery import make_provider_discoverable
-from rucket_platform.provider.schema.provider_schema import PACKAGE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -214,29 +213,18 @@ class Identity(_Resource[IdentityArgs]):
 
 @dataclass(frozen=True, slots=True)
 class ChangeCheckArgs:
-    """The data layout of each region. See `provider/guards/change_check.py`."""
+    """The data layout of each region. See `provider/plan/kinds.py`."""
 
     layouts: list[dict[str, Any]]
     owner: Mapping[str, Any] | None = None
     declared_keys: dict[str, list[str]] | None = None
     contents: dict[str, dict[str, Any]] | None = None
+    stack: str | None = None
+    data: str | None = None
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):
     """Runs before any other resource is modified, and refuses changes that would lose data."""
-
-
-@dataclass(frozen=True, slots=True)
-class IntentArgs:
-    """The inputs of an `Intent`. See `provider/plan/kinds.py`."""
-
-    region: str
-    digest: str
-    connection: Mapping[str, Any]
-
-
-class Intent(_Resource[IntentArgs]):
-    """Records what an `up` is about to create in a region."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,17 +237,6 @@ class RemovalsArgs:
 
 class Removals(_Resource[RemovalsArgs]):
     """Removes the buckets, identities, keys and settings that are no longer declared."""
-
-
-@dataclass(frozen=True, slots=True)
-class RemovalGuardArgs:
-    """The names of a deployment's regions. See `provider/guards/change_check.py`."""
-
-    regions: list[str]
-
-
-class RemovalGuard(_Resource[RemovalGuardArgs]):
-    """Refuses an `up` that removes the whole deployment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -444,174 +421,50 @@ class CanaryPod(_Resource[CanaryPodArgs]):
 
 
 @dataclass(frozen=True, slots=True)
-class RegionProviderArgs:
-    """The endpoint and credentials of a `RegionProvider`.
+class ContentsArgs:
+    """The inputs of `Contents` and `Routing`. See `provider/plan/region_contents.py`.
 
     Attributes:
-        other_endpoints: The endpoints of the region's other nodes, separated by spaces.
-        authority: The region's CA certificate, or None for the public CAs.
-        declared_elsewhere: Contents outside a `Deployment` that a deletion only forgets, such as
-            `Bucket/photos`, separated by spaces.
+        connection: The fields of a `Connection` to the region.
+        items: The fields of each item, by title.
+        layouts: The layouts of the regions that save the users' access keys.
     """
 
-    endpoint: pulumi.Input[str]
-    s3_region: pulumi.Input[str]
-    access_key_id: pulumi.Input[str]
-    secret_access_key: pulumi.Input[str]
-    other_endpoints: pulumi.Input[str] | None = None
-    authority: pulumi.Input[str | None] | None = None
-    declared_elsewhere: str | None = None
-
-
-class RegionProvider(pulumi.ProviderResource):
-    """Binds buckets, users and access keys to a region."""
-
-    def __init__(self, name: str, args: RegionProviderArgs, opts: pulumi.ResourceOptions) -> None:
-        make_provider_discoverable()
-        super().__init__(PACKAGE, name, _properties(args), opts)
-
-
-class Bucket(pulumi.CustomResource):
-    """A bucket.
-
-    Args:
-        settings: Values for `topology.BUCKET_SETTINGS`. Omitted settings are not managed.
-    """
-
-    def __init__(
-        self,
-        name: str,
-        bucket: str,
-        *,
-        force_destroy: bool,
-        opts: pulumi.ResourceOptions,
-        settings: Mapping[str, Any] | None = None,
-    ) -> None:
-        properties = {"bucket": bucket, "force_destroy": force_destroy, **(settings or {})}
-        super().__init__("rucket:platform:Bucket", name, properties, opts)
-
-
-@dataclass(frozen=True, slots=True)
-class UserArgs:
-    """The inputs of a `User`."""
-
-    user: str
-    display_name: str | None = None
-    email: str | None = None
-    rate_limits: Mapping[str, int] | None = None
-    quota_bytes: int | None = None
-    quota_objects: int | None = None
-
-
-class User(_Resource[UserArgs]):
-    """A user with a separate account."""
-
-    canonical_id: pulumi.Output[str]
-
-
-@dataclass(frozen=True, slots=True)
-class IamUserArgs:
-    """An IAM user in the root account."""
-
-    user: str
-    policy: Mapping[str, Any] | None
-    key_count: int
-    policies: list[str] | None = None
-    boundary: str | None = None
-    tags: Mapping[str, str] | None = None
+    region: str
+    connection: Mapping[str, Any]
+    items: Mapping[str, Any]
     layouts: list[dict[str, Any]] | None = None
-    rate_limits: Mapping[str, int] | None = None
 
 
-class IamUser(_Resource[IamUserArgs]):
-    """An IAM user with its policy and access keys."""
+class Contents(_Resource[ContentsArgs]):
+    """The buckets and identities of a region."""
 
-    user_id: pulumi.Output[str]
-    access_keys: pulumi.Output[list[dict[str, str]]]
+    items: pulumi.Output[dict[str, Any]]
 
+    def field(self, title: str, name: str) -> pulumi.Output[Any]:
+        """Return an output of one item. A preview knows it even if other items are unknown."""
 
-@dataclass(frozen=True, slots=True)
-class IamPolicyArgs:
-    """The inputs of an `IamPolicy`. See `stack_models.Policy` for the fields."""
+        def select(items: Any) -> Any:
+            return items.get(title, {}).get(name) if isinstance(items, dict) else pulumi.UNKNOWN
 
-    policy_name: str
-    document: Mapping[str, Any]
-    tags: Mapping[str, str]
+        return self.items.apply(select, run_with_unknowns=True)
 
 
-class IamPolicy(_Resource[IamPolicyArgs]):
-    """A managed policy in the root account."""
-
-    arn: pulumi.Output[str]
+class Routing(_Resource[ContentsArgs]):
+    """The settings of a region's buckets that involve other buckets or regions."""
 
 
 @dataclass(frozen=True, slots=True)
-class IamGroupArgs:
-    """The inputs of an `IamGroup`. See `stack_models.Group` for the fields."""
+class CopySecretArgs:
+    """The inputs of a `CopySecret`. See `provider/contents/copy_key.py`."""
 
-    group: str
-    members: list[str]
-    policy: Mapping[str, Any] | None
-    policies: list[str]
+    key_version: int
 
 
-class IamGroup(_Resource[IamGroupArgs]):
-    """An IAM group in the root account."""
+class CopySecret(_Resource[CopySecretArgs]):
+    """The secret with which the source of a copy writes to the destination."""
 
-    arn: pulumi.Output[str]
-
-
-@dataclass(frozen=True, slots=True)
-class IamRoleArgs:
-    """The inputs of an `IamRole`. See `stack_models.Role` for the fields."""
-
-    role: str
-    trust_policy: Mapping[str, Any]
-    max_session_s: int
-    description: str | None
-    policy: Mapping[str, Any] | None
-    policies: list[str]
-    boundary: str | None
-    tags: Mapping[str, str]
-
-
-class IamRole(_Resource[IamRoleArgs]):
-    """An IAM role in the root account."""
-
-    arn: pulumi.Output[str]
-
-
-@dataclass(frozen=True, slots=True)
-class OidcProviderArgs:
-    """The inputs of an `OidcProvider`. See `stack_models.OidcProvider` for the fields."""
-
-    url: str
-    client_ids: list[str]
-    thumbprints: list[str]
-    tags: Mapping[str, str]
-
-
-class OidcProvider(_Resource[OidcProviderArgs]):
-    """An OpenID Connect provider in the root account."""
-
-    arn: pulumi.Output[str]
-
-
-@dataclass(frozen=True, slots=True)
-class UserKeysArgs:
-    """The inputs of `UserKeys`. See `provider/contents/user_keys.py`."""
-
-    user: str
-    key_count: int
-    inherited: list[dict[str, Any]]
-    shared: pulumi.Input[list[dict[str, str]]] | None
-    layouts: list[dict[str, Any]]
-
-
-class UserKeys(_Resource[UserKeysArgs]):
-    """The access keys of a user with a separate account, oldest first."""
-
-    access_keys: pulumi.Output[list[dict[str, str]]]
+    secret_access_key: pulumi.Output[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -656,23 +509,3 @@ class MasterKeys(_Resource[MasterKeysArgs]):
     """The generated keys that encrypt a deployment's objects, starting with the active key."""
 
     keys: pulumi.Output[list[Any]]
-
-
-class AccessKey(pulumi.CustomResource):
-    """A user's access key."""
-
-    access_key_id: pulumi.Output[str]
-    secret_access_key: pulumi.Output[str]
-
-    def __init__(
-        self,
-        name: str,
-        user: str,
-        number: int,
-        opts: pulumi.ResourceOptions,
-        *,
-        is_record: bool = False,
-    ) -> None:
-        computed = dict.fromkeys(("access_key_id", "secret_access_key"))
-        properties = {"user": user, "number": number, "is_record": is_record or None, **computed}
-        super().__init__("rucket:platform:AccessKey", name, properties, opts)

@@ -533,7 +533,7 @@ class Stack(Section):
     replicate: Flag = False
     """Replicate buckets, objects and users between all regions."""
     data: Literal["keep", "delete"] = "keep"
-    """What happens to a node's data when the node is destroyed."""
+    """Whether removing a node may erase its data. An erasure also needs consent in that run."""
     start_timeout_s: Number = 60
     """How many seconds a node may take to become ready."""
     settings: Settings = Field(default_factory=dict, repr=False)

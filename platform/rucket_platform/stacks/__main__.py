@@ -7,7 +7,7 @@ import json
 import os
 import shlex
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,16 +26,19 @@ from rucket_platform.invocation import (
     uses_make,
 )
 from rucket_platform.provider.engine.login import without_secrets
-from rucket_platform.provider.erasure import permitted_state, read_consent, require_stack_file
+from rucket_platform.provider.erasure import CONSENT, has_consent
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
-from rucket_platform.provider.regions.helm_release import HelmReleaseKind
-from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.services.endpoint import LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringServices
 from rucket_platform.stacks.absence import AbsenceRequest, change_absence
 from rucket_platform.stacks.automation import Engine, PausedForRestore
 from rucket_platform.stacks.backups import back_up
-from rucket_platform.stacks.confirmation import confirm
+from rucket_platform.stacks.confirmation import (
+    confirm,
+    give_consent,
+    is_interactive,
+    withhold_consent,
+)
 from rucket_platform.stacks.copy_comparison import copied_pairs, differences
 from rucket_platform.stacks.credentials import (
     FORMATS,
@@ -43,6 +46,7 @@ from rucket_platform.stacks.credentials import (
     rotation_note,
     select_credentials,
 )
+from rucket_platform.stacks.data_policy import check_volumes, erasures, read_data_policy
 from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
 from rucket_platform.stacks.health.summary import findings_table, measure_stack
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
@@ -61,6 +65,7 @@ from rucket_platform.stacks.replication import (
     replication_table,
 )
 from rucket_platform.stacks.rollback import has_rollback, rollback_variables
+from rucket_platform.stacks.run_options import add_run_options, export_run_options
 from rucket_platform.stacks.status import (
     certificates_due,
     check_canary,
@@ -95,13 +100,13 @@ _EXIT_FAILED = 1
 _EXIT_INTERRUPTED = 130
 _PIPE_WIDTH = 240
 _PIN_TIMEOUT_S = 60
+_ERASING_COMMANDS = ("up", "rollback", "down")
 
 
 class Commands:
     """The commands that operate on a stack. Results go to stdout, and progress goes to stderr."""
 
-    def __init__(self, workspace: Workspace, *, is_confirmed: bool = False) -> None:
-        self._is_confirmed = is_confirmed
+    def __init__(self, workspace: Workspace) -> None:
         self._workspace = workspace
         self._progress = Progress(Console(stderr=True))
         self._engine = Engine(workspace, None, self._progress)
@@ -136,13 +141,24 @@ class Commands:
         return 0
 
     def _deploy(self) -> Changes:
-        if not self._is_confirmed:
-            confirm(
-                self._workspace,
-                lambda: self._engine.preview(is_quiet=True).destructive,
-                self._progress.log,
-            )
+        workspace, log = self._workspace, self._progress.log
+        # The provider guards only Rucket's own resources, and a cloud's volumes are not among them.
+        if (workspace.confirms and is_interactive()) or self._has_cloud_volumes():
+            confirm(workspace, "up", lambda: self._engine.preview(is_quiet=True).destructive, log)
+        try:
+            return self._engine.up()
+        except StackError as error:
+            if CONSENT not in str(error) or has_consent() or not is_interactive():
+                raise
+            confirm(workspace, "up", lambda: self._engine.preview(is_quiet=True).destructive, log)
+            if not has_consent():
+                raise
         return self._engine.up()
+
+    def _has_cloud_volumes(self) -> bool:
+        with suppress(StackError):  # The update reports the invalid field.
+            return read_data_policy(self._workspace.stack_file).has_cloud_volumes
+        return False
 
     def secrets(self, file: Path) -> int:
         """Save everything that a restore needs besides the backup."""
@@ -287,16 +303,16 @@ class Commands:
         return 0
 
     def _check_erasure(self) -> None:
-        """Refuse to erase protected volumes or unsaved keys before any resource is removed."""
-        consent = read_consent(self._workspace.stack_file)
-        resources = self._engine.resources()
-        if consent.keeps_data or consent.kept_releases or not consent.has_topology:
-            for entry in resources:
-                if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token, NodeKind.token):
-                    require_stack_file(entry.get("inputs") or {}, consent)
-                    permitted_state(entry["type"], entry.get("outputs") or {}, consent)
-        if not consent.keeps_data:
-            guard_older_state(self._workspace, resources, self._last_deployment)
+        """Get or withhold the consent, and refuse before any resource is removed."""
+        workspace = self._workspace
+        policy, resources = read_data_policy(workspace.stack_file), self._engine.resources()
+        if policy.keeps_data:
+            withhold_consent()
+        elif is_interactive():
+            confirm(workspace, "down", lambda: erasures(resources), self._progress.log)
+        check_volumes(resources, policy, is_confirmed=has_consent())
+        if has_consent():
+            guard_older_state(workspace, resources, self._last_deployment)
 
     def _last_deployment(self) -> DeploymentOutputs | None:
         outputs = self._engine.last_outputs()
@@ -412,11 +428,11 @@ def main(arguments: list[str] | None = None) -> int:
     options = _parser().parse_args(arguments)
     if not uses_make():  # messages repeat the stack as the user spelled it
         os.environ[STACK_VARIABLE] = options.stack or os.environ.get(STACK_VARIABLE, "")
+    export_run_options(options)
+    if options.command in _ERASING_COMMANDS and options.yes:
+        give_consent()
     try:
-        commands = Commands(
-            open_workspace(options.stack), is_confirmed=vars(options).get("yes", False)
-        )
-        return _run(commands, options)
+        return _run(Commands(open_workspace(options.stack)), options)
     except PausedForRestore as pause:
         print(f"paused: {pause}", file=sys.stderr)  # noqa: T201 -- a command's output
         return _EXIT_FAILED  # A script must not continue as if the stack were up.
@@ -463,7 +479,7 @@ def _parser() -> argparse.ArgumentParser:
         "finish": "finalize an upgrade, after which you cannot roll back",
         "reboot": "reboot the hosts one at a time, for example for a new kernel",
         "rollback": "roll hosts and pods back to the previous release",
-        "down": "destroy the stack. The stack file determines whether data is kept",
+        "down": "destroy the stack. Erasing its data needs `data: delete` and your consent",
         "status": "show the state of the nodes, replication, backups, copies and the canary",
         "compare": "list the objects that differ between buckets and their copies",
         "outputs": "print endpoints and credentials as JSON",
@@ -487,12 +503,14 @@ def _parser() -> argparse.ArgumentParser:
                 "several"
             ),
         )
-        if name in ("up", "rollback"):
+        if name in ("preview", *_ERASING_COMMANDS):
+            add_run_options(subparser, name)
+        if name in _ERASING_COMMANDS:
             subparser.add_argument(
                 "-y",
                 "--yes",
                 action="store_true",
-                help="do not ask before erasing data or replacing a machine",
+                help="consent to erasing data or replacing a machine, without a question",
             )
         if name == "outputs":
             subparser.add_argument(

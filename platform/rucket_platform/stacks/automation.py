@@ -15,12 +15,14 @@ from pulumi import automation
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
+from rucket_platform.provider.engine.operation import as_update
+from rucket_platform.provider.engine.stack_state import plaintext
+from rucket_platform.provider.plan.conversion import release_protected
 from rucket_platform.stacks.display import Changes, EngineDisplay, EngineLog
 from rucket_platform.stacks.executable import PulumiExecutable
 from rucket_platform.stacks.local_state import local_resources
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
 from rucket_platform.stacks.stack_file import engine_stack_file
-from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.toolchain import select_toolchain
 from rucket_platform.stacks.validation import check_stack_file, with_lines
 from rucket_platform.stacks.workspace import (
@@ -111,14 +113,15 @@ class Engine:
         """
         check_stack_file(self._workspace)
         self.create_stack()
-        if self._has_protected_resources():
+        if self._prepare_protected_resources():
             # The engine refuses their deletion only after the plan has been carried out.
             self.preview(is_quiet=True)
-        return self._run_operation(
-            "deploying",
-            "under half a minute",
-            lambda stack, **options: stack.up(show_secrets=False, **options),
-        )
+        with as_update():
+            return self._run_operation(
+                "deploying",
+                "under half a minute",
+                lambda stack, **options: stack.up(show_secrets=False, **options),
+            )
 
     def preview(self, *, is_quiet: bool = False) -> Changes:
         """Return what `up` would change, and show each change unless `is_quiet` is set.
@@ -128,6 +131,7 @@ class Engine:
         """
         check_stack_file(self._workspace)
         self.create_stack()
+        self._prepare_protected_resources()
         return self._run_operation(
             "previewing",
             "a few seconds",
@@ -198,14 +202,20 @@ class Engine:
                 f"`{command('up', self._workspace.stack)}` first"
             )
 
-    def _has_protected_resources(self) -> bool:
+    def _prepare_protected_resources(self) -> bool:
+        """Prepare the conversion of an earlier state. Returns whether anything is protected."""
         # Check the file first, because exporting the state is slow and is rarely needed.
         workspace = self._workspace
         if workspace.has_local_state and b'"protect"' not in workspace.checkpoint.read_bytes():
             return False
-        return any(
-            each.get("protect") and each["type"].startswith("rucket:") for each in self.resources()
-        )
+        with _as_stack_error():
+            state = self._stack().export_stack()
+            resources = (state.deployment or {}).get("resources") or []
+            if release_protected(resources):
+                break_stale_locks(workspace)
+                drop_pending_operations(workspace, self._stack())
+                self._stack().import_stack(state)
+        return any(each.get("protect") and each["type"].startswith("rucket:") for each in resources)
 
     def _stack_exists(self) -> bool:
         if self._workspace.has_local_state and not self._workspace.checkpoint.exists():

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.provider.contents.bucket import BucketKind
-from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
 from rucket_platform.provider.contents.copy_key import CopySecretKind
-from rucket_platform.stacks.status import plaintext
+from rucket_platform.provider.engine.stack_state import plaintext
+from rucket_platform.provider.plan.conversion import convert
+from rucket_platform.provider.plan.items import CONTENTS, ROUTING, Item, split_title
 from rucket_platform.topology.copies import CopyLink
 from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
@@ -43,15 +43,18 @@ def declared_buckets(resources: Sequence[Mapping[str, Any]]) -> tuple[DeclaredBu
     def bucket(region: str, name: str) -> DeclaredBucket:
         return buckets.setdefault((region, name), DeclaredBucket(region, name))
 
+    items = convert([dict(one) for one in resources]).inputs
     for resource in (one for one in resources if not one.get("delete")):
-        inputs = plaintext(resource.get("inputs", {}))
-        parent_type, _, region = resource.get("parent", "").rpartition("::")
-        is_in_region = parent_type.endswith("rucket:platform:Region")
         # A refresh forgets a deleted key, but never its secret, which is named after the link.
         if resource["type"] == CopySecretKind.token:
             link = CopyLink(*resource["urn"].rpartition("::")[2].split("/"))
             bucket(link.source, link.bucket).links.append(link)
-        elif is_in_region and resource["type"] in (BucketKind.token, BucketRoutingKind.token):
-            keys = inputs.keys() & {*BUCKET_SETTINGS, *ROUTING_SETTINGS}
-            bucket(region, inputs["bucket"]).settings.update({key: inputs[key] for key in keys})
+        elif resource["type"] in (CONTENTS, ROUTING):
+            inputs = plaintext(resource["inputs"])
+            items.setdefault(inputs["region"], {}).update(inputs["items"])
+    for region, titles in items.items():
+        for title, fields in titles.items():
+            if split_title(title)[0] in (Item.BUCKET, Item.ROUTING):
+                keys = fields.keys() & {*BUCKET_SETTINGS, *ROUTING_SETTINGS}
+                bucket(region, fields["bucket"]).settings.update({key: fields[key] for key in keys})
     return tuple(buckets[key] for key in sorted(buckets))

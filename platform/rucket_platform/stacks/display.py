@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -9,7 +11,7 @@ from pulumi.automation import EngineEvent, OpType, StepEventMetadata
 
 from rucket_platform.installation import scripts_directory
 from rucket_platform.provider.discovery import EXECUTABLE
-from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
+from rucket_platform.provider.plan.items import CONTENTS, ROUTING, Item, split_title
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
@@ -34,6 +36,7 @@ _NOISE = (
 _SINGLE_ERROR_PREFIX = (
     "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
 )
+_ITEM_PATH = re.compile(r'items\[(?P<title>".*")\](?:\.(?P<field>\w+))?')
 _PLAN = "Plan: "
 _ERASURE = "erase "
 _ADOPTED = "Adopted "
@@ -42,19 +45,7 @@ _RELEASE = "rucket:platform:HelmRelease"
 _MONITORING = "rucket:platform:Monitoring"
 _PAUSE = "rucket:platform:RestorePause"
 _NODES = ("rucket:platform:Node", "rucket:platform:HostNode", _RELEASE)
-_CONTENT_KINDS = {
-    "rucket:platform:Bucket": "bucket",
-    "rucket:platform:BucketRouting": "replication and routing of",
-    "rucket:platform:CopyKey": "access key for copy",
-    "rucket:platform:User": "user",
-    "rucket:platform:UserKeys": "access keys of",
-    "rucket:platform:IamUser": "IAM user",
-    "rucket:platform:IamGroup": "IAM group",
-    "rucket:platform:IamRole": "IAM role",
-    "rucket:platform:IamPolicy": "IAM policy",
-    "rucket:platform:OidcProvider": "OIDC provider",
-}
-_KINDS = _CONTENT_KINDS | {
+_KINDS = {
     "rucket:platform:Node": "node",
     "rucket:platform:HostNode": "node",
     "rucket:platform:HelmRelease": "release",
@@ -123,7 +114,9 @@ class EngineDisplay:
             if _is_shown(step := event.resource_pre_event.metadata):
                 self._show(_title(step))
         elif event.res_outputs_event is not None:
-            if _is_shown(step := event.res_outputs_event.metadata):
+            if (step := event.res_outputs_event.metadata).type in (CONTENTS, ROUTING):
+                self._finished_items(step)
+            elif _is_shown(step):
                 self._finished(step)
         elif event.diagnostic_event is not None and event.diagnostic_event.severity == "error":
             self._problem(event.diagnostic_event.urn, event.diagnostic_event.message)
@@ -137,14 +130,32 @@ class EngineDisplay:
         self.changes.adds_nodes |= step.op is OpType.CREATE and step.type in _NODES
         sign, verb = _VERBS[step.op]
         if step.op in (OpType.DELETE, OpType.DELETE_REPLACED):
-            if _is_forgotten(step):
-                verb = verb.replace("removed", "removed from the stack")
+            if step.old is not None and step.old.retain_on_delete:
+                verb = "kept, and dropped from the stack"
             elif action := _destructive_action(step):
                 self.changes.destructive.append(f"{action} {_title(step)}")
-        elif step.op is OpType.CREATE and _is_planned(step):
-            verb = "added to the stack"  # The server may have had it before.
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
         self._log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
+
+    def _finished_items(self, step: StepEventMetadata) -> None:
+        """Show the new and changed items. The plan's own lines show what is removed."""
+        if step.op is OpType.DELETE or step.op not in _VERBS or step.new is None:
+            return
+        declared = (step.new.inputs or {}).get("items") or {}
+        fields = {title: list[str]() for title in declared if step.op is not OpType.UPDATE}
+        for path in step.detailed_diff or ():
+            if match := _ITEM_PATH.fullmatch(path):
+                title = json.loads(match["title"])
+                if title in declared:
+                    fields.setdefault(title, []).extend(filter(None, [match["field"]]))
+        for title, names in sorted(fields.items()):
+            item, name = split_title(title)
+            subject = title if item is Item.COPY_KEY else f"{item} {_name(step.urn)}-{name}"
+            self.changes.subjects.add(subject)
+            if names:
+                self._log(f"  ~ {subject} {self._tense}changed ({', '.join(sorted(names))})")
+            else:  # The server may have had the item before.
+                self._log(f"  + {subject} {self._tense}added to the stack")
 
     def _warn(self, message: str) -> None:
         text = message.removeprefix("warning: ")
@@ -196,16 +207,6 @@ def _is_shown(step: StepEventMetadata) -> bool:
     return step.type in _KINDS or (is_custom and not step.type.startswith(_BOOKKEEPING))
 
 
-def _is_forgotten(step: StepEventMetadata) -> bool:
-    """Whether a deletion only affects the state. A deployment's plan removes its contents."""
-    is_retained = step.old is not None and bool(step.old.retain_on_delete)
-    return is_retained or _is_planned(step)
-
-
-def _is_planned(step: StepEventMetadata) -> bool:
-    return step.type in _CONTENT_KINDS and f"{DEPLOYMENT_TYPE}$" in step.urn
-
-
 def _destructive_action(step: StepEventMetadata) -> str | None:
     """Return the verb for a deletion that can erase data or replace a machine."""
     is_replaced = step.op is OpType.DELETE_REPLACED
@@ -215,7 +216,7 @@ def _destructive_action(step: StepEventMetadata) -> str | None:
         return "replace" if is_replaced else "delete"
     inputs = (step.old.inputs if step.old else None) or {}
     deletes_data = step.type in (*_NODES, _MONITORING) and inputs.get("data") == DataRemoval.DELETE
-    return "erase" if deletes_data or inputs.get("force_destroy") else None
+    return "erase" if deletes_data else None
 
 
 def _title(step: StepEventMetadata) -> str:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.components.pod_secrets import secret_setting
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
+from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.erasure import may_erase
 from rucket_platform.provider.guards.master_keys import (
     SAVED_KEYS,
@@ -26,7 +27,6 @@ from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.regions.credentials import stored_sealing_key
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
-from rucket_platform.stacks.status import plaintext
 from rucket_platform.substrates.node_files import digest, write_private
 from rucket_platform.substrates.site_files import (
     MasterKey,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,6 +14,7 @@ from rucket_platform.clients.admin import AdminClient, MemberRecord
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.hosts.nodes import HostNodes
+from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.hosts.host_node import host_plan
 from rucket_platform.provider.regions.certificate_authority import needs_renewal
 from rucket_platform.provider.regions.certificates import CertificatesKind
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
 _NODE_TYPE = "rucket:platform:Node"
 _HOST_NODE_TYPE = "rucket:platform:HostNode"
 _RELEASE_TYPE = "rucket:platform:HelmRelease"
-_SIGNATURE_KEY = "4dabf18193072939515e22adb298388d"
 """The key with which Pulumi marks a secret or another special value."""
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 _COLOURS = {NodeStatus.RUNNING: "green", NodeStatus.NOT_READY: "yellow"}
@@ -261,17 +260,6 @@ def _role(member: MemberRecord) -> str:
     if member.role != "follower" or not member.behind_entries:
         return member.role
     return f"{member.role}, {member.behind_entries} behind"
-
-
-def plaintext(value: Any) -> Any:
-    """Unwrap a value from an exported state, in which secrets are wrapped and JSON-encoded."""
-    if isinstance(value, list):
-        return [plaintext(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    if _SIGNATURE_KEY in value and "plaintext" in value:
-        return plaintext(json.loads(value["plaintext"]))
-    return {key: plaintext(item) for key, item in value.items()}
 
 
 def _disk_use_bytes(directory: Path) -> int:

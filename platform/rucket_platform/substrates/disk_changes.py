@@ -309,7 +309,8 @@ class _DiskChange:
                 f"A device belongs to its data directory, so a new first device would erase "
                 f"{', '.join(erased)}, but the stack keeps its data. Give every "
                 "device a new, empty directory, which can be on the same disk. Alternatively, keep "
-                "the first path, and mount the new disk there."
+                "the first path, and mount the new disk there. With `data: delete`, `up --yes` "
+                "erases those directories."
             )
 
     def _rebuild(self) -> None:

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from rucket_platform.command_line import ExitCode, run_command
-from rucket_platform.provider.contents.bucket import BucketKind
-from rucket_platform.provider.contents.copy_key import CopySecretKind
+from rucket_platform.stacks.declared_buckets import declared_buckets
 from rucket_platform.stacks.outputs import read_outputs
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import endpoint_target
@@ -54,9 +53,9 @@ def _stack_config(stack: str, bucket: str, prefix: str, bundle: Path | None) -> 
     names = [region.name for region in deployment.regions]
     directions = list(permutations(names, 2))
     if not deployment.replicates:
-        found = {(one["type"], one["urn"].rpartition("::")[2]) for one in engine.resources()}
-        names = [name for name in names if (BucketKind.token, f"{name}-{bucket}") in found] or names
-        links = {name for token, name in found if token == CopySecretKind.token}
+        buckets = [one for one in declared_buckets(engine.resources()) if one.name == bucket]
+        names = [name for name in names if any(one.region == name for one in buckets)] or names
+        links = {str(link) for one in buckets for link in one.links}
         directions = [pair for pair in directions if str(CopyLink(bucket, *pair)) in links]
     regions = []
     for name in names:

@@ -92,7 +92,7 @@ def test_the_plan_removes_recorded_limits_without_the_pulumi_state(region, field
     assert it.stored() == {}
     with _Reader(AdminClient(it.region)) as reader:
         assert {*reader.find(it.entry, in_full=True).absent_settings} == it.wanted.keys()
-    it.kind.delete(it.name, {})
+    carry_out(Removal(Action.DELETE, "eu", it.entry), it.region, (), ())
     carry_out(removal, it.region, (), ())
 
 

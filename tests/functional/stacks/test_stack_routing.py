@@ -56,7 +56,7 @@ def test_every_region_applies_the_settings_and_their_removal_before_the_provider
 
     assert drift(remote, state, inputs) == drift(kind, state, inputs) == set()
 
-    kind.delete(name, state)
+    kind.update(name, state, {"bucket": name, "peers": inputs["peers"]})
 
     assert drift(remote, state, inputs) == {"consistency", "reads", "replication", "logging"}
 
@@ -71,7 +71,7 @@ def test_an_empty_document_causes_no_drift(regions):
     assert not drift(kind, kind.create(inputs)[1], inputs)
 
 
-def test_an_unreachable_region_fails_an_update_but_not_a_deletion(regions):
+def test_an_unreachable_region_fails_an_update(regions):
     inputs = declare(regions, consistency="Global")
     name, state = BucketRoutingKind(regions[0]).create(inputs)
     inputs["peers"][0]["endpoint"] = f"http://127.0.0.1:{free_ports(1)[0]}"
@@ -79,9 +79,6 @@ def test_an_unreachable_region_fails_an_update_but_not_a_deletion(regions):
 
     with pytest.raises(ResourceRefused, match=f"region {US} did not confirm"):
         impatient.update(name, state, {**inputs, "reads": "Any"})
-    impatient.delete(name, {**state, **inputs})
-
-    assert AdminClient(regions[0]).placement(name)["consistency"] == "Regional"
 
 
 def test_a_failover_is_reported_and_stays_until_the_stack_accepts_it(regions, caplog):

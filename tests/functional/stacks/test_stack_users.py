@@ -9,7 +9,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.contents.access_key import AccessKeyKind, derive_key
+from rucket_platform.provider.contents.derived_keys import derive_key
 from rucket_platform.provider.contents.user_keys import UserKeysKind
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.resource_kind import Effect
@@ -94,7 +94,7 @@ def account(connection):
 
 
 def test_the_keys_of_an_account_rotate_oldest_first(connection, account):
-    kind = UserKeysKind(connection, lambda _: [], set())
+    kind = UserKeysKind(connection, lambda _: [])
     name, first = kind.create(account)
 
     second = kind.update(name, first, account | {"key_count": 2})
@@ -108,8 +108,7 @@ def test_the_keys_of_an_account_rotate_oldest_first(connection, account):
 def test_a_revoked_key_is_never_restored(connection, account):
     admin, released = AdminClient(connection), derive_key(connection, account["user"], 1)
     admin.create_access_key(account["user"], released)
-    account["inherited"] = [asdict(released)]
-    kind = UserKeysKind(connection, lambda _: [asdict(released)], set())
+    kind = UserKeysKind(connection, lambda _: [asdict(released)])
     name, state = kind.create(account)
     assert state["access_keys"] == [asdict(released)]
 
@@ -118,18 +117,16 @@ def test_a_revoked_key_is_never_restored(connection, account):
     assert kind.diff(refreshed, account) == {"key_count": Effect.UPDATE}
     kind.update(name, refreshed, account)
     kind.create(account)
-    AccessKeyKind(connection).create({"user": name, "number": 1})
 
     assert released.access_key_id not in admin.find_user(name).access_key_ids
 
 
 def test_a_rotation_that_an_earlier_release_began_keeps_the_new_key(connection, account):
-    admin, name, managed = AdminClient(connection), account["user"], set()
+    admin, name = AdminClient(connection), account["user"]
     old, new = (derive_key(connection, name, number) for number in (1, 2))
     for key in (old, new):
         admin.create_access_key(name, key)
 
-    UserKeysKind(connection, lambda _: [], managed).create(account | {"inherited": [asdict(old)]})
-    AccessKeyKind(connection, managed).delete(f"{name}/{new.access_key_id}", {})
+    UserKeysKind(connection, lambda _: []).create(account)
 
     assert admin.find_user(name).access_key_ids == (new.access_key_id,)

@@ -63,14 +63,22 @@ class Engine(Mocks):
             return args.name, {**args.inputs, **made, "sealing_key": None}
         if args.typ == MasterKeysKind.token:
             return args.name, {**args.inputs, "keys": [{"version": 1, "master_key": "ab" * 32}]}
-        if args.typ == "rucket:platform:IamUser":
-            key = {"access_key_id": args.name, "secret_access_key": "secret"}
-            return args.name, {**args.inputs, "user_id": args.name, "access_keys": [key]}
+        if args.typ == "rucket:platform:Contents":
+            items = {
+                title: fields | _identity(f"{args.name}-{fields.get('user')}")
+                for title, fields in args.inputs["items"].items()
+            }
+            return args.name, {**args.inputs, "items": items}
         addresses = {"endpoint": f"http://{args.name}", "metrics": f"http://{args.name}/metrics"}
         return args.name, {**args.inputs, **addresses}
 
     def call(self, args: MockCallArgs) -> dict[str, Any]:
         return args.args
+
+
+def _identity(name):
+    key = {"access_key_id": name, "secret_access_key": "secret"}
+    return {**dict.fromkeys(("user_id", "canonical_id", "arn"), name), "access_keys": [key]}
 
 
 def as_sent(value: Any) -> Any:

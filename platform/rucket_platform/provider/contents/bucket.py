@@ -1,4 +1,4 @@
-"""`rucket:platform:Bucket`: a bucket in a region. The resource ID is the bucket's name."""
+"""A bucket in a region."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 from rucket_platform.provider.contents.bucket_access import implied_changes
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -25,10 +25,9 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 
-class BucketKind(ResourceKind):
-    """Buckets of the region that the provider instance is bound to."""
+class BucketKind(ItemKind):
+    """Buckets of the region of a connection."""
 
-    token = "rucket:platform:Bucket"
     inputs: Mapping[str, bool] = {
         "bucket": True,
         **dict.fromkeys(("force_destroy", *BUCKET_SETTINGS), False),

@@ -1,7 +1,7 @@
-"""`rucket:platform:BucketRouting`: a bucket's settings that involve other regions or buckets.
+"""A bucket's settings that involve other regions or buckets.
 
-These settings are not part of the `Bucket` resource, because two buckets can refer to each other,
-and because they take effect only once all regions run. The resource ID is the bucket's name.
+These settings are not part of the bucket's own item, because two buckets can refer to each other,
+and because they take effect only once all regions run.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -44,14 +44,12 @@ ROUTING_DEFAULTS: Mapping[str, Any] = {
 _logger = logging.getLogger(__name__)
 
 
-class BucketRoutingKind(ResourceKind):
-    """Applies `ROUTING_SETTINGS` in the provider's region, and waits for the regions in `peers`.
+class BucketRoutingKind(ItemKind):
+    """Applies `ROUTING_SETTINGS` in one region, and waits for the regions in `peers`.
 
     `home` is an S3 region name. Each peer has the fields of a `Connection`.
     """
 
-    token = "rucket:platform:BucketRouting"
-    secrets = frozenset({"secret_access_key"})
     inputs: Mapping[str, bool] = {
         "bucket": True,
         **dict.fromkeys(("peers", *ROUTING_SETTINGS), False),
@@ -104,17 +102,6 @@ class BucketRoutingKind(ResourceKind):
             self._await_peers(inputs, lambda: wanted)
         return _state(inputs)
 
-    def delete(self, resource_id: str, state: Properties) -> None:
-        """Reset the settings, if the bucket still exists."""
-        if _read(self._connection, resource_id, {}) is None:
-            return
-        try:
-            self.update(resource_id, state, {"bucket": resource_id, "peers": state.get("peers")})
-        except _Unconfirmed as error:
-            # A deletion has only the addresses and keys of the last `up`, which may be outdated.
-            self._apply(resource_id, _resets(state), None)
-            _logger.warning("The removal of a setting may not have reached all regions: %s", error)
-
     def _current(self, bucket: str, settings: Properties) -> Properties:
         found = _read(self._connection, bucket, settings)
         if found is None:
@@ -149,7 +136,7 @@ class BucketRoutingKind(ResourceKind):
 
         if not poll(is_confirmed, timeout_s=self._timeout_s, pause_s_max=1):
             region, problem = min(problems.items())
-            raise _Unconfirmed(
+            raise ResourceRefused(
                 f"region {region} did not confirm the settings of bucket {bucket} within "
                 f"{self._timeout_s:g} s: {problem}. Check `rucket geo status`, and run `up` again."
             )
@@ -170,10 +157,6 @@ class BucketRoutingKind(ResourceKind):
             return "the bucket has not arrived"
         keys = changed(expected, found, expected)
         return f"it has another value for {', '.join(keys)}" if keys else None
-
-
-class _Unconfirmed(ResourceRefused):
-    """Another region does not report the expected settings."""
 
 
 def _peer_names(admin: AdminClient) -> set[str]:

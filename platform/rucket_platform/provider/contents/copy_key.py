@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ServerUnreachable
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import (
@@ -66,11 +67,9 @@ class CopySecretKind(ResourceKind):
         """Do nothing, because the resource exists only in the state."""
 
 
-class CopyKeyKind(ResourceKind):
-    """`rucket:platform:CopyKey`: a restricted service key in the provider's region."""
+class CopyKeyKind(ItemKind):
+    """A restricted service key in the destination."""
 
-    token = "rucket:platform:CopyKey"
-    secrets = frozenset({_SECRET})
     inputs: Mapping[str, bool] = dict.fromkeys((*_LINK, "policy", _SECRET), True)
     desired: Mapping[str, object] = {"usable": True}
 
@@ -115,8 +114,3 @@ class CopyKeyKind(ResourceKind):
         }
         AdminClient(require_connection(self._connection)).put_service_key(resource_id, fields)
         return dict(inputs)
-
-    def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the key."""
-        del state
-        AdminClient(require_connection(self._connection)).delete_service_key(resource_id)

@@ -1,4 +1,4 @@
-"""`rucket:platform:User`: a user in a region. The resource ID is the user's name."""
+"""A user in a region."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient, UserRecord
 from rucket_platform.clients.limit_state import Limits
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -25,21 +25,13 @@ if TYPE_CHECKING:
 _DETAILS = ("display_name", "email")
 
 
-class UserKind(ResourceKind):
-    """Users of the region that the provider instance is bound to."""
+class UserKind(ItemKind):
+    """Users of the region of a connection."""
 
-    token = "rucket:platform:User"
     inputs: Mapping[str, bool] = {"user": True, **dict.fromkeys((*_DETAILS, *USER_LIMITS), False)}
 
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Reject empty values, because a user's details cannot be cleared.
-
-        Details that are omitted are not managed.
-        """
-        return {key: "the value must not be empty" for key in _DETAILS if inputs.get(key) == ""}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the user if its name changes, and update declared details in place."""
@@ -102,11 +94,6 @@ class UserKind(ResourceKind):
         self._apply_limits(resource_id, state, inputs)
         details = {key: inputs.get(key) for key in _DETAILS}
         return _state(inputs, self._admin().update_user(resource_id, **details))
-
-    def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the user and its access keys. The server refuses if the user owns buckets."""
-        del state
-        self._admin().delete_user(resource_id)
 
     def reset(self, name: str, settings: Collection[str]) -> None:
         """Remove the account's `rate_limits`, `quota_bytes` or `quota_objects`."""

@@ -1,4 +1,4 @@
-"""`rucket:platform:UserKeys`: the access keys of a user with a separate account.
+"""The access keys of a user with a separate account.
 
 New keys are random, and surplus keys are deleted oldest first. A key that the server no longer has
 is replaced with a new key. Keys that the stack did not create are left unchanged.
@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import ResourceRefused, ServerUnreachable, SubstrateError
-from rucket_platform.provider.contents.access_key import derive_key
+from rucket_platform.provider.contents.derived_keys import derive_key
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.known_keys import (
     existing_keys,
     known_keys,
@@ -24,7 +25,6 @@ from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -37,36 +37,26 @@ if TYPE_CHECKING:
 _Key = dict[str, str]
 
 
-class UserKeysKind(ResourceKind):
+class UserKeysKind(ItemKind):
     """Keeps `key_count` access keys for a user. The output `access_keys` lists them oldest first.
 
-    `inherited` lists the keys that were imported, or that an earlier release created. `shared`
-    lists the keys of another replicating region that declares the same user.
+    `shared` lists the keys of another replicating region that declares the same user.
 
     Args:
         saved_keys: Returns the keys that an earlier deployment saved.
-        managed_ids: Receives the IDs of the keys that these resources manage.
     """
 
-    token = "rucket:platform:UserKeys"
-    secrets = frozenset({"secret_access_key"})
-    inputs: Mapping[str, bool] = {
-        "user": True,
-        "key_count": True,
-        **dict.fromkeys(("inherited", "shared", "layouts"), False),
-    }
+    inputs: Mapping[str, bool] = {"user": True, "key_count": True, "shared": False}
 
     def __init__(
         self,
         connection: Connection | None,
         saved_keys: Callable[[Properties], list[_Key]],
-        managed_ids: set[str],
     ) -> None:
-        self._connection, self._saved_keys, self._managed_ids = connection, saved_keys, managed_ids
+        self._connection, self._saved_keys = connection, saved_keys
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the keys if the user changes, and update everything else in place."""
-        self._managed_ids.update(_ids(state["access_keys"]))
         effects = dict.fromkeys(changed(("key_count", "shared"), state, inputs), Effect.UPDATE)
         return effects | dict.fromkeys(changed(("user",), state, inputs), Effect.REPLACE)
 
@@ -81,8 +71,6 @@ class UserKeysKind(ResourceKind):
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Forget the keys that were revoked. If the region is down, keep the recorded state."""
-        if not state:
-            raise ResourceRefused("Import each key as a rucket:platform:AccessKey instead.")
         try:
             record = AdminClient(require_connection(self._connection)).find_user(resource_id)
         except ServerUnreachable:
@@ -104,11 +92,11 @@ class UserKeysKind(ResourceKind):
                 f"cannot create an access key, because there is no user {resource_id}"
             )
         existing, shared = record.access_key_ids, inputs.get("shared")
-        known = [*state.get("access_keys", ()), *inputs.get("inherited", ())]
+        known = state.get("access_keys", [])
         if existing and not state:
             numbers = range(1, count + len(existing) + 1)
             derived = [asdict(derive_key(connection, resource_id, number)) for number in numbers]
-            known = [*self._saved_keys(inputs), *known, *derived]
+            known = [*self._saved_keys(inputs), *derived]
         keys = known_keys(known, lambda: self._saved_keys(inputs), existing)
         # A key that the other region has just deleted may still exist here.
         own_ids = _ids(keys) - _ids([*(shared or ()), *state.get("shared", ())])
@@ -123,14 +111,7 @@ class UserKeysKind(ResourceKind):
             while len(keys) < count:
                 keys.append(generated_pair())
                 admin.create_access_key(resource_id, AccessKeyPair(**keys[-1]))
-        self._managed_ids.update(_ids(keys))
         return {**inputs, "access_keys": keys}
-
-    def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the keys."""
-        admin = AdminClient(require_connection(self._connection))
-        for access_key_id in _ids(state["access_keys"]):
-            admin.delete_access_key(resource_id, access_key_id)
 
 
 def _ids(keys: Iterable[_Key]) -> set[str]:

@@ -184,7 +184,7 @@ def require_saved_keys(digests: Iterable[str], backups: Iterable[str], directory
 
 
 def _check_destroy(guard: Properties) -> None:
-    # The provider has already changed `data` to `keep` if the stack file now keeps the data.
+    # The provider has already changed `data` to `keep` if the operator has not consented.
     if guard["data"] != DataRemoval.DELETE or not is_destroying():
         return
     # After a failed `up`, the nodes can have a newer key than the guard's state.

@@ -1,4 +1,4 @@
-"""`rucket:platform:IamGroup`: a group in the root account, with its members and policies."""
+"""A group in the root account, with its members and policies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 class IamGroupKind(IamRecordKind):
     """IAM groups, identified by their names."""
 
-    token = "rucket:platform:IamGroup"
     title, key, name_field = "IAM group", "group", "GroupName"
     inputs: Mapping[str, bool] = {
         "group": True,

@@ -1,4 +1,4 @@
-"""`rucket:platform:OidcProvider`: an OpenID Connect provider in the root account.
+"""An OpenID Connect provider in the root account.
 
 OIDC providers have no IAM path, so a stack uses a tag to mark the providers that it creates.
 """
@@ -27,7 +27,6 @@ _OWNER_TAGS = {OWNER_TAG: "true"}
 class OidcProviderKind(IamRecordKind):
     """OIDC providers, identified by their issuer URLs."""
 
-    token = "rucket:platform:OidcProvider"
     title, key, name_field = "OIDC provider", "url", "Url"
     inputs: Mapping[str, bool] = {
         "url": True,

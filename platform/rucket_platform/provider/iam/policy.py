@@ -1,4 +1,4 @@
-"""`rucket:platform:IamPolicy`: a managed policy in the root account."""
+"""A managed policy in the root account."""
 
 from __future__ import annotations
 
@@ -26,7 +26,6 @@ _VERSIONS_MAX = 5
 class IamPolicyKind(IamRecordKind):
     """Managed policies, identified by their names. A changed document becomes a new version."""
 
-    token = "rucket:platform:IamPolicy"
     title, key, name_field = "managed policy", "policy_name", "PolicyName"
     inputs: Mapping[str, bool] = {"policy_name": True, "document": True, "tags": False}
 

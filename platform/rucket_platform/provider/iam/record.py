@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -48,8 +48,8 @@ def unmanaged_error(title: str, name: str) -> ResourceRefused:
     )
 
 
-class IamRecordKind(ResourceKind):
-    """IAM records of one type, in the region that the provider instance is bound to.
+class IamRecordKind(ItemKind):
+    """IAM records of one type, in the region of a connection.
 
     Attributes:
         title: The type's name in messages.

@@ -1,4 +1,4 @@
-"""`rucket:platform:IamRole`: a role in the root account, with its trust and permissions policies.
+"""A role in the root account, with its trust and permissions policies.
 
 The principals `root`, `user/NAME`, `role/NAME` and `oidc-provider/HOST` in a trust policy are
 expanded to ARNs here, because only the server knows the account ID.
@@ -38,7 +38,6 @@ _TRUST_IN_NOBODY = json.dumps(
 class IamRoleKind(IamRecordKind):
     """IAM roles, identified by their names."""
 
-    token = "rucket:platform:IamRole"
     title, key, name_field = "IAM role", "role", "RoleName"
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("role", "trust_policy", "max_session_s"), True),

@@ -1,8 +1,7 @@
-"""`rucket:platform:IamUser`: a user in the root account, with a policy and access keys.
+"""A user in the root account, with a policy and access keys.
 
-The resource's ID is the user's name. The server generates the keys and reveals each secret only
-once, so the stack's state and its `KeyBackup` are the only records of them. A key that is in
-neither record is left unchanged.
+The server generates the keys and reveals each secret only once, so the stack's state and its
+`KeyBackup` are the only records of them. A key that is in neither record is left unchanged.
 
 Attachments, the boundary, tags and rate limits are managed only if they are declared, or were
 declared at the last update. Otherwise, any values that were set manually are left unchanged.
@@ -19,6 +18,7 @@ from rucket_platform.clients.limit_state import Limits
 from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.provider.iam.attributes import Permissions, apply_tags, tags_of
 from rucket_platform.provider.iam.record import require_managed
+from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.known_keys import (
     existing_keys,
     known_keys,
@@ -29,7 +29,6 @@ from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
     ReadResult,
-    ResourceKind,
     changed,
     require_connection,
 )
@@ -44,16 +43,13 @@ if TYPE_CHECKING:
 _OPTIONAL = ("policies", "boundary", "tags", "rate_limits")
 
 
-class IamUserKind(ResourceKind):
-    """IAM users in the region that the provider instance is bound to."""
+class IamUserKind(ItemKind):
+    """IAM users in the region of a connection."""
 
-    token = "rucket:platform:IamUser"
-    secrets = frozenset({"secret_access_key"})
     inputs: Mapping[str, bool] = {
         "user": True,
         "policy": False,
         "key_count": True,
-        "layouts": False,
         **dict.fromkeys(_OPTIONAL, False),
     }
 

@@ -2,7 +2,7 @@
 
 ::
 
-    ChangeCheck ──> nodes ──> Intent (each region) ──> buckets and identities ──> Removals
-    plans, or refuses         records what is new      `Delete` only forgets      plans again,
-                                                                                  removes, records
+    ChangeCheck ──> nodes ──> Contents (each region) ──> Routing ──> Removals
+    plans, or refuses         records what is new,                   plans again,
+                              creates and changes                    removes, records
 """

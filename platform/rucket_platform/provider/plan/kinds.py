@@ -1,13 +1,14 @@
-"""The resources that give the plan its turns in an `up`. A `destroy` gives it none."""
+"""The resources that give the plan its first and last turn in an `up`. A destroy gives it none."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.connection import Connection
+from rucket_platform.provider.erasure import missing_consent
 from rucket_platform.provider.guards.change_check import RecordKind
 from rucket_platform.provider.properties import is_unknown
-from rucket_platform.provider.resource_kind import Effect, changed
+from rucket_platform.provider.resource_kind import Effect
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,20 +31,29 @@ class _PlanKind(RecordKind):
         """Do nothing, because the nodes keep or erase the ledger along with their data."""
 
 
-class IntentKind(_PlanKind):
-    """`rucket:platform:Intent`: precedes the contents of a region, whose `digest` it has."""
+class ChangeCheckKind(_PlanKind):
+    """`rucket:platform:ChangeCheck`: precedes all other resources of a deployment.
 
-    token = "rucket:platform:Intent"
-    inputs: Mapping[str, bool] = dict.fromkeys(("region", "digest", "connection"), True)
+    Its inputs are the layouts of the regions and their contents. The engine passes the previous and
+    the new inputs to the provider's `Check`, which refuses an unsafe change.
+    """
+
+    token = "rucket:platform:ChangeCheck"
+    inputs: Mapping[str, bool] = {
+        "layouts": True,
+        **dict.fromkeys(("owner", "declared_keys", "contents", "stack", "data"), False),
+    }
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Update the resource when the declarations change."""
-        return dict.fromkeys(changed(("digest",), state, inputs), Effect.UPDATE)
+        """Report a change only to get a turn that a preview skips. The inputs are always saved."""
+        del state, inputs
+        return {"data": Effect.UPDATE} if self._planner.unconfirmed else {}
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Record what is about to be created."""
+        """Refuse an erasure without consent, before anything changes."""
         del resource_id, state
-        self._planner.record_intent(inputs["region"], Connection(**inputs["connection"]))
+        if self._planner.unconfirmed:
+            raise missing_consent(self._planner.unconfirmed)
         return dict(inputs)
 
 

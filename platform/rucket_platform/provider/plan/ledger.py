@@ -16,9 +16,6 @@ if TYPE_CHECKING:
 
 FORMAT_VERSION: Final = 1
 
-IN_LEDGER: Final = "in_ledger"
-"""The input that marks a resource which a release with a ledger has checked."""
-
 
 class Kind(StrEnum):
     """The type of a managed thing. The values are stored, and appear in messages."""

@@ -13,16 +13,20 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import PlatformError, ResourceRefused
 from rucket_platform.invocation import command
-from rucket_platform.provider.engine.operation import is_partial
+from rucket_platform.provider import erasure
+from rucket_platform.provider.engine import stack_state
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.ownership import ADOPT_REGIONS
 from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes
 from rucket_platform.provider.plan import storage
+from rucket_platform.provider.plan.conversion import Conversion, read_conversion
 from rucket_platform.provider.plan.copy_backlog import copy_backlog
 from rucket_platform.provider.plan.declarations import first_ledger
 from rucket_platform.provider.plan.execution import await_delivery, carry_out
+from rucket_platform.provider.plan.items import thing_of
 from rucket_platform.provider.plan.ledger import (
+    USERS,
     Kind,
     OnRemoval,
     RegionLedger,
@@ -33,7 +37,14 @@ from rucket_platform.provider.plan.ledger import (
     merged,
 )
 from rucket_platform.provider.plan.observation import copy_link, read_contents
-from rucket_platform.provider.plan.planning import Action, Plan, make_plan
+from rucket_platform.provider.plan.planning import ACCEPT_REVIVED, Plan, make_plan
+from rucket_platform.provider.plan.protection import (
+    Guard,
+    regions_with_contents,
+    resource_guards,
+    unprotect_advice,
+    unprotected_names,
+)
 from rucket_platform.provider.plan.recording import (
     finished,
     is_recorded,
@@ -43,13 +54,15 @@ from rucket_platform.provider.plan.recording import (
 from rucket_platform.provider.plan.situation import Situation
 from rucket_platform.provider.removal.region_removal import lost_regions
 from rucket_platform.provider.resource_kind import require_connection
+from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rucket_platform.provider.guards.region_layout import RegionLayout
-    from rucket_platform.provider.plan.ledger import Ledger
+    from rucket_platform.provider.plan.ledger import Ledger, Thing
     from rucket_platform.provider.plan.planning import Removal
+    from rucket_platform.provider.plan.protection import Guards
     from rucket_platform.provider.properties import Properties
     from rucket_platform.substrates.helm_releases import HelmReleases
 
@@ -57,6 +70,8 @@ if TYPE_CHECKING:
 
 LEDGER: Final = "ledger"
 """The input in which a `ChangeCheck` keeps the state's copy of the ledger."""
+_GUARDS: Final = "guards"
+_IS_CONVERTED: Final = "is_converted"
 
 _NOTHING_REMOVED: Final = "No bucket or identity was removed."
 
@@ -64,7 +79,12 @@ _logger = logging.getLogger(__name__)
 
 
 class Planner:
-    """The plan of the running engine. `check` must come first."""
+    """The plan of the running engine. `check` must come first.
+
+    Attributes:
+        unconfirmed: The erasures for which the operator's consent is missing.
+        declared_data: The deployment's value of `data`, or None if the run declares no deployment.
+    """
 
     def __init__(self, releases: HelmReleases) -> None:
         self._releases = releases
@@ -74,17 +94,31 @@ class Planner:
         self._situation: Situation | None = None
         self._plan = Plan()
         self._copies: list[Ledger] = []
+        self._stack = ""
+        self._item_guards: Guards = {}
+        self._admitted: set[str] = set()
+        self._has_recorded = False
+        self.conversion = Conversion()
+        self.unconfirmed: list[str] = []
+        self.declared_data: str | None = None
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether the run has a plan. A refresh has none."""
+        return self._situation is not None
 
     # --- Before anything changes
 
     def check(self, old: Properties, inputs: Properties) -> Properties:
-        """Announce the plan for the inputs of a `ChangeCheck`, and return the ledger.
+        """Announce the plan for the inputs of a `ChangeCheck`, and return its further inputs.
 
         Raises:
             ResourceRefused: The change is unsafe.
         """
         self._layouts = {layout.name: layout for layout in layouts_of(inputs)}
         self._removed = [each for each in layouts_of(old) if each.name not in self._layouts]
+        self._stack, self.declared_data = inputs["stack"], inputs["data"]
+        self._convert(old)
         declared = {
             name: [decode_entry(entry) for entry in region.get("entries", ())]
             for name, region in inputs["contents"].items()
@@ -95,7 +129,9 @@ class Planner:
             any(layout.replicas for layout in self._layouts.values()),
             lost=lost_regions(),
             adopted=frozenset(os.environ.get(ADOPT_REGIONS, "").split()),
-            is_partial=is_partial(),
+            guards=[self._item_guards],
+            accepted=frozenset(os.environ.get(ACCEPT_REVIVED, "").split()),
+            may_erase=erasure.has_consent(),
         )
         situation = replace(situation, ledger=self._load(old, situation))
         admins = {}
@@ -106,15 +142,103 @@ class Planner:
         # The sources stop copying when their nodes restart, so their backlogs count only now.
         backlogs = _backlogs(situation, admins)
         situation = replace(situation, ledger=with_replicas(situation), backlogs=backlogs)
+        expected = {each.name for each in layouts_of(old) if not self.conversion.is_pending}
+        situation, self._plan = self._guarded_plan(situation, expected)
         self._situation = situation
-        self._plan = make_plan(situation)
+        for layout in self._removed:
+            if titles := self.protected_items(layout.name):
+                self._plan.refusals.append(
+                    f"Region {layout.name} cannot be removed. {unprotect_advice(titles)}"
+                )
         if self._plan.refusals:
             raise ResourceRefused("\n".join([*self._plan.refusals, "Nothing was changed."]))
         for removal in self._plan.removals:
             _logger.warning("Plan: %s", removal)
-        for note in self._plan.notes:
+        for note in (*self._plan.notes, *self._plan.revived):
             _logger.warning("%s", note)
-        return encode(situation.ledger)
+        if not situation.may_erase:
+            self.unconfirmed = [*map(str, self._plan.erasures), *self._erased_nodes(old)]
+        if self.unconfirmed:
+            _logger.warning("To erase data, %s.", erasure.consent_advice("up"))
+        return {
+            LEDGER: encode(situation.ledger),
+            _GUARDS: self._remaining_guards(situation),
+            _IS_CONVERTED: not self.conversion.is_pending,
+        }
+
+    def _convert(self, old: Properties) -> None:
+        if not old.get(_IS_CONVERTED):
+            had_no_ledger = LEDGER not in old or "stack" in old
+            replicated = any(layout.replicas for layout in layouts_of(old))
+            self.conversion = read_conversion(
+                self._stack, ignores_retention=had_no_ledger and (replicated or not old)
+            )
+        for guards in (self.conversion.guards, old.get(_GUARDS) or {}):
+            for region, titles in guards.items():
+                kept = titles.keys() - unprotected_names(titles)
+                self._item_guards.setdefault(region, {}).update({it: titles[it] for it in kept})
+
+    def _remaining_guards(self, situation: Situation) -> Guards:
+        """Drop the options of the items that have left the stack."""
+        known = {entry.thing for part in situation.ledger.values() for entry in part.entries}
+        known |= situation.declared_anywhere.keys()
+        return {
+            region: {title: guard for title, guard in titles.items() if thing_of(title) in known}
+            for region, titles in self._item_guards.items()
+        }
+
+    def _guarded_plan(
+        self, situation: Situation, expected: Iterable[str] = ()
+    ) -> tuple[Situation, Plan]:
+        """Plan with Pulumi's options. Reading them is slow, so this happens only if they matter.
+
+        Args:
+            expected: The regions whose `Contents` should be in the state.
+        """
+        plan = make_plan(situation)
+        if not plan.drops_things:
+            return situation, plan
+        resources = stack_state.read_resources(self._stack)
+        situation = replace(
+            situation,
+            guards=[*situation.guards, resource_guards(resources)],
+            forgotten=frozenset(expected) - regions_with_contents(resources),
+        )
+        return situation, make_plan(situation)
+
+    def _erased_nodes(self, old: Properties) -> list[str]:
+        """Each node also refuses by itself, but only after the other resources have changed."""
+        if not old.get("data") == self.declared_data == DataRemoval.DELETE:
+            return []
+        return [f"erase the data of region {each.name}" for each in self._removed] + [
+            f"erase the data of node {node} in region {each.name}"
+            for each in layouts_of(old)
+            for node in each.nodes
+            if each.name in self._layouts and node not in self._layouts[each.name].nodes
+        ]
+
+    def protected_items(self, region: str) -> list[str]:
+        """Return the titles of the items that had the option `protect` in an earlier release."""
+        guards = self._item_guards.get(region, {})
+        return sorted(title for title, guard in guards.items() if guard == Guard.PROTECT)
+
+    def has_recorded_user(self, name: str) -> bool:
+        """Whether the ledger may have a user with this name."""
+        return self._situation is None or any(
+            entry.kind in USERS and entry.name == name
+            for part in self._situation.ledger.values()
+            for entry in part.entries
+        )
+
+    def admit(self, region: str, things: Iterable[Thing]) -> None:
+        """Record that the engine will bring a region's `Contents` to these things.
+
+        The engine does not check a resource that it leaves out, and passes the old values of inputs
+        whose changes it ignores. No option can therefore contradict the plan.
+        """
+        situation = self._situation
+        if situation is not None and situation.declared_in.get(region, {}).keys() == {*things}:
+            self._admitted.add(region)
 
     def _load(self, old: Properties, situation: Situation) -> Ledger:
         layouts, before = list(self._layouts.values()), layouts_of(old)
@@ -132,7 +256,7 @@ class Planner:
                 for entry in situation.declared_anywhere.values()
                 if entry.kind is Kind.ACCOUNT and entry.name.lower() not in names
             }
-            ledger = first_ledger(before, self._layouts, names)
+            ledger = self.conversion.completed(first_ledger(before, self._layouts, names))
         elif before and LEDGER not in old:
             ledger = _after_earlier_release(ledger, before)
         elif not ledger:
@@ -160,7 +284,8 @@ class Planner:
         if (situation := self._situation) is None:
             return False
         ledger = finished(situation, key_ids)
-        if self._plan.removals or not is_recorded(ledger, self._copies):
+        has_steps = self._plan.removals or self._plan.revived or self._has_recorded
+        if has_steps or not is_recorded(ledger, self._copies):
             return True
         # A restore can have brought deleted keys back to a region that is not running yet.
         return any(part.revoked and name not in situation.contents for name, part in ledger.items())
@@ -170,6 +295,7 @@ class Planner:
     def record_intent(self, region: str, connection: Connection) -> None:
         """Record what the run is about to create in a region."""
         with self._lock:
+            self._require_admitted([region])
             admins = {region: AdminClient(require_connection(connection))}
             situation, problems = _observed(self._checked(), admins)
             if problems:
@@ -184,6 +310,7 @@ class Planner:
             ledger = with_intent(situation, region)
             storage.write_copies([self._layouts[region]], ledger)
             self._situation = replace(self._checked(), ledger=ledger)
+            self._has_recorded = True
 
     def finish(self, connections: Mapping[str, Connection], key_ids: KeyIds) -> None:
         """Plan again with what the regions have now, carry out the plan, and save the ledger.
@@ -192,11 +319,12 @@ class Planner:
             ResourceRefused: A removal has become unsafe, or has failed.
         """
         layouts, checked = list(self._layouts.values()), self._checked()
+        self._require_admitted(checked.declared)
         ledger = merged([checked.ledger, *storage.read_copies(layouts)])
         ready = {name: require_connection(each) for name, each in connections.items()}
         admins = {name: AdminClient(connection) for name, connection in ready.items()}
         situation, problems = _observed(replace(checked, ledger=ledger), admins)
-        plan = make_plan(situation)
+        situation, plan = self._guarded_plan(situation)
         joined = [name for name in situation.contents if situation.is_joined(name)]
         silent = {step.region for step in plan.removals} - situation.contents.keys()
         if silent and not (situation.replicates and joined):
@@ -204,6 +332,8 @@ class Planner:
             raise ResourceRefused(_not_responding({it: problems.get(it, unknown) for it in silent}))
         if refusals := plan.refusals or self._unannounced_erasures(plan):
             raise ResourceRefused("\n".join([*refusals, _NOTHING_REMOVED]))
+        if plan.erasures and not situation.may_erase:
+            raise erasure.missing_consent(map(str, plan.erasures))
         kept = {key for users in key_ids.values() for keys in users.values() for key in keys}
         for step in (each for each in plan.removals if each.region not in silent):
             peers = [
@@ -214,18 +344,28 @@ class Planner:
             await_delivery(ready[joined[0]], {it: self._layouts[it].s3_region for it in silent})
         storage.write_copies(layouts, finished(situation, key_ids))
         storage.erase_saved_keys(each for each in self._removed if each.replicas)
+        if plan.revived:
+            raise ResourceRefused("\n".join([*plan.revived, "All other changes were applied."]))
+
+    def _require_admitted(self, regions: Iterable[str]) -> None:
+        self._checked()
+        if missing := sorted({*regions} - self._admitted):
+            raise ResourceRefused(
+                f"This run leaves out changes to the contents of region {', '.join(missing)}. "
+                f"{_NOTHING_REMOVED} Run `up` without `--target`, `--exclude` or `ignore_changes`."
+            )
 
     def _unannounced_erasures(self, plan: Plan) -> list[str]:
         def place(step: Removal) -> tuple[str, str]:
             # Independent regions can have different buckets with one name.
             return "" if self._checked().replicates else step.region, step.entry.name
 
-        announced = {place(it) for it in self._plan.removals if it.action is Action.ERASE}
+        announced = {place(it) for it in self._plan.erasures}
         return [
             f"The plan did not include this step: {step}. Review `{command('preview')}`, and run "
             "`up` again."
-            for step in plan.removals
-            if step.action is Action.ERASE and place(step) not in announced
+            for step in plan.erasures
+            if place(step) not in announced
         ]
 
     def _checked(self) -> Situation:

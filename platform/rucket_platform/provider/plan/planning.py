@@ -9,12 +9,16 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket_platform.provider.plan.ledger import USERS, Kind, OnRemoval
+from rucket_platform.provider.plan.protection import Guard, unprotect_advice
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from rucket_platform.provider.plan.ledger import Entry
     from rucket_platform.provider.plan.situation import Found, Situation
+
+ACCEPT_REVIVED: Final = "RUCKET_ACCEPT_REVIVED"
+"""The variable that names removed things which somebody has created again on purpose."""
 
 _IAM_KEYS_MAX: Final = 2
 _FIELDS: Final = {
@@ -72,11 +76,24 @@ class Plan:
 
     Attributes:
         notes: What stays on the servers, although the stack does not manage it.
+        revived: Removed grants that exist again. The `up` does its work, and then fails.
     """
 
     removals: list[Removal] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    revived: list[str] = field(default_factory=list)
+
+    @property
+    def erasures(self) -> list[Removal]:
+        """The steps that need the operator's consent."""
+        return [step for step in self.removals if step.action is Action.ERASE]
+
+    @property
+    def drops_things(self) -> bool:
+        """Whether an option of Pulumi could change the plan."""
+        actions = {step.action for step in self.removals}
+        return bool(self.refusals or actions & {Action.DELETE, Action.ERASE})
 
 
 def make_plan(situation: Situation, regions: Iterable[str] | None = None) -> Plan:
@@ -86,12 +103,6 @@ def make_plan(situation: Situation, regions: Iterable[str] | None = None) -> Pla
         _RegionPlanner(situation, region, plan).run()
     for key in situation.stopping_copies():
         _check_stopping_copy(situation, key, plan)
-    if situation.is_partial and plan.removals:
-        plan.refusals.append(
-            f"This `up` would {', and '.join(map(str, plan.removals))}. Rucket cannot limit "
-            "removals to selected resources. Declare what should stay, and run `up` without "
-            "`--target` or `--exclude`."
-        )
     # A bucket that was empty a moment ago is the most likely step to fail, so it comes first. An
     # erasure comes last, when the removed users can no longer write.
     plan.removals.sort(
@@ -101,7 +112,8 @@ def make_plan(situation: Situation, regions: Iterable[str] | None = None) -> Pla
             list(Kind).index(step.entry.kind),
         )
     )
-    return Plan(plan.removals, [*dict.fromkeys(plan.refusals)], [*dict.fromkeys(plan.notes)])
+    texts = (plan.refusals, plan.notes, plan.revived)
+    return Plan(plan.removals, *([*dict.fromkeys(each)] for each in texts))
 
 
 def foreign_keys(entry: Entry, existing: Iterable[str]) -> tuple[str, ...]:
@@ -162,9 +174,10 @@ class _RegionPlanner:
         settings = [it for it in entry.settings if it in found.declaration and it not in managed]
         if settings or not (entry.kind is Kind.BUCKET or any(known)):
             state = f"has {' and '.join(settings)}" if settings else "exists"
-            self._plan.notes.append(
+            self._plan.revived.append(
                 f"{_sentence(entry)}{self._where} {state}, although an earlier `up` removed that. "
-                "If a restore has brought it back, remove it by hand. Otherwise, declare it."
+                "If a restore has brought it back, remove it by hand. Otherwise, declare it, or "
+                f"run `up` once with {ACCEPT_REVIVED}={shlex.quote(entry.name)}."
             )
 
     # --- Things that are still declared
@@ -237,6 +250,14 @@ class _RegionPlanner:
                 f"{_sentence(entry)}{self._where} keeps its objects, and the stack no longer "
                 "manages it."
             )
+        elif (guard := situation.guard(self._region, entry)) is not None:
+            self._obey(guard, entry)
+        elif self._region in situation.forgotten and not entry.is_new:
+            self._plan.refusals.append(
+                f"{_sentence(entry)}{self._where} is no longer declared, but the stack's state has "
+                f"lost the contents of region {self._region}. Declare it again, and finish an "
+                "`up`. Then remove it, or set `retain_on_delete` to keep it."
+            )
         elif entry.kind is Kind.COPY_KEY:
             self._add(Action.DELETE, entry)
         elif (
@@ -252,6 +273,19 @@ class _RegionPlanner:
             self._remove_bucket(entry, found)
         else:
             self._remove_identity(entry, found)
+
+    def _obey(self, guard: Guard, entry: Entry) -> None:
+        subject = f"{_sentence(entry)}{self._where}"
+        if guard is Guard.RETAIN:
+            self._plan.notes.append(
+                f"{subject} stays on the servers because of `retain_on_delete`, and the stack no "
+                "longer manages it."
+            )
+            return
+        advice = "To remove it, first finish an `up` without Pulumi's option `protect`."
+        if any(str(entry) in titles for each in self._situation.guards for titles in each.values()):
+            advice = unprotect_advice([str(entry)])
+        self._plan.refusals.append(f"{subject} is protected, so declare it again. {advice}")
 
     def _refuse_orphan(self, entry: Entry, found: Found | None, reason: str) -> None:
         if found is None and self._is_seen_elsewhere():
@@ -286,7 +320,8 @@ class _RegionPlanner:
         size = "size unknown, because the region serves no requests"
         if found is not None:
             size = f"{found.version_count:,} versions, {found.size_bytes:,} bytes"
-        if found is not None and not found.has_versions and entry.on_removal is OnRemoval.DELETE:
+        may_erase = entry.on_removal is OnRemoval.ERASE and situation.may_erase
+        if found is not None and not found.has_versions and not may_erase:
             self._add(Action.DELETE, entry, text="empty")
         elif entry.on_removal is OnRemoval.ERASE and not is_protected:
             self._add(Action.ERASE, entry, text=size)

@@ -71,7 +71,11 @@ def with_intent(situation: Situation, region: str) -> Ledger:
             entry = replace(entry, foreign_key_ids=foreign)
         absent = declared.settings if existing is None else existing.absent_settings
         settings = {*entry.settings, *(name for name in declared.settings if name in absent)}
-        recorded[entry.thing] = replace(entry, settings=tuple(sorted(settings)))
+        # A withdrawn permission to erase must last even if this `up` does not finish.
+        on_removal = min(entry.on_removal, declared.on_removal, key=list(OnRemoval).index)
+        recorded[entry.thing] = replace(
+            entry, settings=tuple(sorted(settings)), on_removal=on_removal
+        )
     part = RegionLedger(situation.generation, tuple(recorded.values()), situation.revoked(region))
     return {**situation.ledger, region: part}
 
@@ -133,6 +137,8 @@ def _managed(
 def _revoked(situation: Situation, region: str, kept: set[str]) -> Iterator[Entry]:
     for entry in situation.recorded(region).values():
         declaration = situation.declaration(region, entry)
+        if declaration is None and situation.guard(region, entry) is not None:
+            continue
         if key_ids := tuple(key for key in _surplus(entry, declaration) if key not in kept):
             yield Entry(entry.kind, entry.name, key_ids=key_ids)
         elif entry.kind in _GRANTING_KINDS and declaration is None:

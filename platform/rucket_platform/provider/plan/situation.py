@@ -6,12 +6,15 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.provider.plan.items import thing_of
 from rucket_platform.provider.plan.ledger import Kind, OnRemoval, RegionLedger, combined
+from rucket_platform.provider.plan.protection import ALL, Guard
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket_platform.provider.plan.ledger import Entry, Ledger, Thing
+    from rucket_platform.provider.plan.protection import Guards
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,10 @@ class Situation:
         lost, adopted: The regions that the operator has given up or is taking over.
         backlogs: What the source of each removed copy has not sent, by the name of the copy's key.
             Empty if the source has sent everything, and omitted if that is unknown.
-        is_partial: Whether the operator has left some resources out of the run.
+        guards: What Pulumi's options keep.
+        forgotten: The regions whose contents alone have been deleted from the state.
+        accepted: The names of the revived things that the operator wants to leave in place.
+        may_erase: Whether the operator has consented to erasing data.
     """
 
     ledger: Ledger
@@ -62,7 +68,10 @@ class Situation:
     lost: frozenset[str] = frozenset()
     adopted: frozenset[str] = frozenset()
     backlogs: Mapping[str, str] = field(default_factory=dict)
-    is_partial: bool = False
+    guards: Sequence[Guards] = ()
+    forgotten: frozenset[str] = frozenset()
+    accepted: frozenset[str] = frozenset()
+    may_erase: bool = False
 
     @cached_property
     def generation(self) -> int:
@@ -83,6 +92,18 @@ class Situation:
         """Return what keeps a recorded thing in a region, if anything does."""
         is_shared = self.replicates or entry.is_shared
         return (self.declared_anywhere if is_shared else self.declared_in[region]).get(entry.thing)
+
+    def guard(self, region: str, entry: Entry) -> Guard | None:
+        """Return the strictest option on a thing. A deletion reaches all regions that share it."""
+        found = (
+            Guard(guard)
+            for guards in self.guards
+            for place, titles in guards.items()
+            if place in (ALL, region) or (self.replicates and place in self.declared)
+            for title, guard in titles.items()
+            if title == ALL or thing_of(title) == entry.thing
+        )
+        return min(found, default=None)
 
     def is_joined(self, region: str) -> bool:
         """Whether a region is known to share its contents with the other regions."""
@@ -114,7 +135,8 @@ class Situation:
 
     def revoked(self, region: str) -> tuple[Entry, ...]:
         """Return the keys, identities and bucket settings that the stack has removed."""
-        return self.ledger.get(region, RegionLedger()).revoked
+        revoked = self.ledger.get(region, RegionLedger()).revoked
+        return tuple(it for it in revoked if it.key_ids or it.name not in self.accepted)
 
     def _entries(self, region: str) -> Sequence[Entry]:
         part = self.ledger.get(region, RegionLedger())

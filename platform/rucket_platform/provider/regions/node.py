@@ -15,6 +15,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
+from rucket_platform.provider.erasure import has_consent
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.regions.credentials import stored_sealing_key
 from rucket_platform.provider.removal.node_removal import decommission_local_node
@@ -194,7 +195,7 @@ def with_history(
         may_start_empty=may_start_empty(plan.region),
         former_directories=() if former is None else former.directories,
         # An `up` that introduces `data: delete` does not erase anything yet.
-        deletes_data=state.get("data") == inputs["data"] == DataRemoval.DELETE,
+        deletes_data=state.get("data") == inputs["data"] == DataRemoval.DELETE and has_consent(),
     )
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.stacks.health.finding import Finding, Verdict, format_age
 from rucket_platform.stacks.health.jobs import job_problem
 from rucket_platform.stacks.recovery_secrets import restore_settings
-from rucket_platform.stacks.status import plaintext
 from rucket_platform.topology.backups import BACKUP
 
 if TYPE_CHECKING:

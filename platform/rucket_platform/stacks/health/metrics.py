@@ -17,12 +17,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from rucket_platform.errors import PlatformError, ServerUnreachable
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
+from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind, release_plan
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.services.canary import CanaryKind
 from rucket_platform.provider.services.canary_pod import CanaryPodKind
-from rucket_platform.stacks.status import plaintext
 from rucket_platform.substrates.pods import Pods
 
 if TYPE_CHECKING:

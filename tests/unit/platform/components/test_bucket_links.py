@@ -13,11 +13,16 @@ PHOTOS = [{"name": "photos", "copies": {"regions": ["us"]}}]
 TLS = {"tls": {"existingSecret": "tls"}}
 
 
+def _items(inputs):
+    """The mocks wrap an input that contains a secret."""
+    return inputs["items"].get("value", inputs["items"])
+
+
 def test_the_regions_template_has_a_global_bucket_that_the_other_region_confirms():
-    routing = given("regions")["BucketRouting eu/state"]
+    routing = _items(given("regions")["Routing eu"])["replication and routing of state"]
 
     assert (routing["consistency"], routing["home"]) == ("Global", "eu-central-1")
-    assert [peer["s3_region"] for peer in routing["peers"]["value"]] == ["us-east-1"]
+    assert [peer["s3_region"] for peer in routing["peers"]] == ["us-east-1"]
 
 
 def test_hosts_reach_every_node_of_the_destination_at_a_certified_address():
@@ -67,6 +72,6 @@ def test_pods_get_their_targets_from_a_secret(source_values, destination, url, m
     (secret,), (kept, variable) = values["extraObjects"], values["extraEnv"]
     monkeypatch.setenv(variable["name"], base64.b64decode(secret["data"]["secret"]).decode())
     (target,) = load_settings(None, {}).replication.targets
-    key = resources["CopyKey photos/eu/us"]["secret_access_key"]
+    key = _items(resources["Contents us"])["key for copy photos/eu/us"]["secret_access_key"]
     assert (kept, target.url, target.secret_key.get_secret_value()) == (own, url, key)
     assert key not in json.dumps(values)

@@ -21,7 +21,8 @@ def test_members_know_each_other_and_share_a_secret() -> None:
     ]
     assert len({one["cluster"]["secret"] for one in sections}) == 1
     assert not any("geo" in one for one in sections)
-    assert resources["rucket home"]["other_endpoints"] == "http://home-home-2 http://home-home-3"
+    connection = resources["Contents home"]["connection"]["value"]
+    assert connection["other_endpoints"] == ["http://home-home-2", "http://home-home-3"]
 
 
 def test_regions_that_replicate_know_each_other_and_have_the_same_credentials() -> None:

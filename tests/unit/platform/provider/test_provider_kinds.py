@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from pulumi.provider.experimental.provider import (
     CheckRequest,
-    ConfigureRequest,
     CreateRequest,
     DiffRequest,
     GetSchemaRequest,
@@ -18,7 +17,6 @@ from pulumi.provider.experimental.provider import (
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.contents.access_key import AccessKeyKind
 from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
@@ -302,25 +300,6 @@ def test_a_region_that_is_down_keeps_what_was_known() -> None:
     assert seen_user.state == user
 
 
-def test_what_lives_in_a_region_needs_the_regions_provider() -> None:
-    """An instance without a connection says how to pass one."""
-    with pytest.raises(ResourceRefused, match="pass the region's provider"):
-        BucketKind(None).create({"bucket": "photos"})
-
-
-def test_a_half_configured_provider_is_refused() -> None:
-    """All of a region's connection is needed, or none."""
-    provider = RucketProvider(FakeSubstrate())
-    args = to_engine({"endpoint": "http://127.0.0.1:1"}, frozenset())
-
-    with pytest.raises(ResourceRefused, match="s3_region is missing"):
-        asyncio.run(
-            provider.configure(
-                ConfigureRequest({}, args, accept_secrets=True, accept_resources=False)
-            )
-        )
-
-
 def test_a_bucket_is_compared_by_what_is_declared() -> None:
     """A setting that is declared no longer goes; one that never was is nobody's business."""
     kind = BucketKind(None)
@@ -331,11 +310,10 @@ def test_a_bucket_is_compared_by_what_is_declared() -> None:
     assert kind.diff(state, dict(state)) == {}
 
 
-def test_another_name_is_another_bucket_user_or_key() -> None:
+def test_another_name_is_another_bucket_or_user() -> None:
     """Identities replace; descriptions change in place."""
     bucket = {"bucket": "a", "force_destroy": False}
     user = {"user": "alice", "display_name": "A", "canonical_id": "c"}
-    key = {"user": "alice", "number": 1, "access_key_id": "i", "secret_access_key": "s"}
 
     assert BucketKind(None).diff(bucket, {**bucket, "bucket": "b"}) == {"bucket": Effect.REPLACE}
     assert BucketKind(None).diff(bucket, {**bucket, "force_destroy": True}) == {
@@ -345,9 +323,6 @@ def test_another_name_is_another_bucket_user_or_key() -> None:
         "display_name": Effect.UPDATE
     }
     assert UserKind(None).diff(user, {"user": "bob"}) == {"user": Effect.REPLACE}
-    assert AccessKeyKind(None).diff(key, {"user": "alice", "number": 2}) == {
-        "number": Effect.REPLACE
-    }
 
 
 def test_properties_survive_the_engines_form() -> None:
@@ -390,12 +365,11 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
         "Node",
         "Replication",
     )
-    here += ("Deployment", "ChangeCheck", "RemovalGuard", "Identity", "KeyBackup", "UserKeys")
-    here += ("IamGroup", "IamPolicy", "IamRole", "OidcProvider")
-    here += ("BucketRouting", "CopyKey", "CopySecret", "Canary", "CanaryPod")
-    here += ("MasterKeys", "RestorePause", "CatchUp", "Intent", "Removals")
+    here += ("Deployment", "ChangeCheck", "Identity", "KeyBackup")
+    here += ("Contents", "Routing", "CopySecret", "Canary", "CanaryPod")
+    here += ("MasterKeys", "RestorePause", "CatchUp", "Removals")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
-    names = sorted(("AccessKey", "Bucket", "HelmRelease", "IamUser", "User", *here, *on_hosts))
+    names = sorted(("HelmRelease", *here, *on_hosts))
     assert sorted(resources) == [f"rucket:platform:{name}" for name in names]
     assert resources[NODE_TYPE]["properties"]["secret_access_key"]["secret"] is True
 

@@ -2,11 +2,11 @@
 
 import io
 import sys
-from dataclasses import replace
 
 import pytest
 
 from rucket_platform.errors import StackError
+from rucket_platform.provider.erasure import CONSENT, has_consent
 from rucket_platform.stacks.confirmation import confirm
 from rucket_platform.stacks.workspace import Workspace
 
@@ -27,6 +27,7 @@ def workspace(tmp_path):
 def type_in(monkeypatch):
     def install(text):
         monkeypatch.delenv("CI", raising=False)
+        monkeypatch.setenv(CONSENT, "")
         monkeypatch.setattr(sys, "stdin", Terminal(text))
         monkeypatch.setattr(sys, "stderr", Terminal())
 
@@ -37,37 +38,47 @@ def test_the_question_lists_the_changes_and_accepts_yes(workspace, type_in):
     type_in("yes\n")
     lines = []
 
-    confirm(workspace, lambda: [ERASURE], lines.append)
+    confirm(workspace, "up", lambda: [ERASURE], lines.append)
 
     assert lines[1:] == [f"  - {ERASURE}"]
+    assert has_consent()
 
 
 @pytest.mark.parametrize("text", ["", "\n", "no\n"])
 def test_any_other_input_declines(workspace, type_in, text):
     type_in(text)
 
-    with pytest.raises(StackError, match="nothing was changed"):
-        confirm(workspace, lambda: [ERASURE], print)
+    with pytest.raises(StackError, match="were not confirmed"):
+        confirm(workspace, "up", lambda: [ERASURE], print)
 
 
 def test_a_harmless_update_needs_no_input(workspace, type_in):
     type_in("")
 
-    confirm(workspace, list, pytest.fail)
+    confirm(workspace, "up", list, pytest.fail)
+
+    assert not has_consent()
 
 
-def test_existing_projects_ci_and_pipes_get_no_preview(workspace, type_in, monkeypatch):
-    type_in("")
-    confirm(replace(workspace, confirms=False), pytest.fail, print)
-    monkeypatch.setenv("CI", "true")
-    confirm(workspace, pytest.fail, print)
-    type_in("")
-    monkeypatch.setattr(sys, "stdin", io.StringIO())
-    confirm(workspace, pytest.fail, print)
+def test_ci_and_pipes_cannot_confirm(workspace, type_in, monkeypatch):
+    for variable, stream in (("true", Terminal), ("", io.StringIO)):
+        type_in("")
+        monkeypatch.setenv("CI", variable)
+        monkeypatch.setattr(sys, "stdin", stream("yes\n"))
+        with pytest.raises(StackError, match="--yes"):
+            confirm(workspace, "up", lambda: [ERASURE], print)
+
+
+def test_earlier_consent_skips_the_question(workspace, monkeypatch):
+    monkeypatch.setenv(CONSENT, "yes")
+
+    confirm(workspace, "up", pytest.fail, print)
 
 
 def test_the_consent_does_not_cover_a_later_edit(workspace, type_in):
     type_in("yes\n")
 
     with pytest.raises(StackError, match="has changed since the preview"):
-        confirm(workspace, lambda: [ERASURE], lambda _: workspace.stack_file.write_text("edited"))
+        confirm(
+            workspace, "up", lambda: [ERASURE], lambda _: workspace.stack_file.write_text("edited")
+        )

@@ -48,30 +48,15 @@ def _preview_update(token):
     return _display(EngineEvent(0, 0, res_outputs_event=ResOutputsEvent(step)), is_preview=True)
 
 
-@pytest.mark.parametrize(
-    ("is_retained", "verb"), [(False, "removed"), (True, "removed from the stack")]
-)
-def test_a_bucket_that_stays_on_the_server_is_not_shown_as_removed(is_retained, verb):
-    old = {"urn": "::backups", "type": "rucket:platform:Bucket", "retainOnDelete": is_retained}
-    step = {**old, "op": "delete", "old": old}
+def test_a_retained_resource_is_not_shown_as_removed():
+    shown = _display(_step("delete", "rucket:platform:Node", retainOnDelete=True))
 
-    shown = _display(EngineEvent.from_json({"resOutputsEvent": {"metadata": step}}))
-
-    assert shown == (1, f"  - bucket backups {verb}\n")
+    assert shown == (1, "  - node ci kept, and dropped from the stack\n")
 
 
-@pytest.mark.parametrize(
-    ("kind", "parents", "line"),
-    [
-        ("UserKeys", DEPLOYMENT, "access keys of ci removed from the stack"),
-        ("Bucket", DEPLOYMENT, "bucket ci removed from the stack"),
-        ("BucketRouting", DEPLOYMENT, "replication and routing of ci removed from the stack"),
-        ("Node", DEPLOYMENT, "node ci removed"),
-        ("Bucket", "", "bucket ci removed"),
-    ],
-)
-def test_the_contents_of_a_deployment_only_leave_the_stack(kind, parents, line):
-    assert _display(_step("delete", f"rucket:platform:{kind}", parents)) == (1, f"  - {line}\n")
+@pytest.mark.parametrize("kind", ["Contents", "Routing", "Bucket", "UserKeys"])
+def test_forgotten_contents_are_not_shown_as_removed(kind):
+    assert _display(_step("delete", f"rucket:platform:{kind}", DEPLOYMENT)) == (0, "")
 
 
 def test_a_replaced_machine_of_another_provider_is_one_change():
@@ -110,11 +95,6 @@ def test_each_planned_removal_is_one_change_and_an_adoption_is_not_a_warning():
         (_step("delete", "rucket:platform:Node", inputs={"data": "keep"}), []),
         (_step("delete", "rucket:platform:Node", inputs={"data": "delete"}), ["erase node ci"]),
         (_step("delete", "rucket:platform:HelmRelease"), ["delete release ci"]),
-        (
-            _step("delete", "rucket:platform:Bucket", inputs={"force_destroy": True}),
-            ["erase bucket ci"],
-        ),
-        (_step("delete", "rucket:platform:Bucket", DEPLOYMENT, inputs={"force_destroy": True}), []),
     ],
 )
 def test_erasures_and_replacements_are_destructive(step, expected):
@@ -142,10 +122,26 @@ def test_only_the_provider_of_another_installation_causes_a_warning(directory, i
     assert bool(_display(event)[1]) == is_shown
 
 
-def test_preview_shows_a_changed_iam_policy():
-    expected = (1, "  ~ IAM policy ci would be changed\n")
+def test_preview_names_each_new_or_changed_item():
+    token, paths = "rucket:platform:Contents", ('items["IAM policy a.b"].document', "connection")
+    paths += ('items["bucket new"]', 'items["bucket gone"]')
+    items = {title: {} for title in ("IAM policy a.b", "bucket new", "bucket same")}
+    step = {
+        "urn": "::eu",
+        "type": token,
+        "op": "update",
+        "new": {"urn": "::eu", "type": token, "inputs": {"items": items}},
+        "detailedDiff": {path: {"diffKind": "update"} for path in paths},
+    }
 
-    assert _preview_update("rucket:platform:IamPolicy") == expected
+    shown = _display(
+        EngineEvent.from_json({"resOutputsEvent": {"metadata": step}}), is_preview=True
+    )
+
+    assert shown[1].splitlines() == [
+        "  ~ IAM policy eu-a.b would be changed (document)",
+        "  + bucket eu-new would be added to the stack",
+    ]
 
 
 def test_only_the_internal_guards_are_hidden():
@@ -155,6 +151,6 @@ def test_only_the_internal_guards_are_hidden():
     tokens = [token for token, each in schema["resources"].items() if not each.get("isComponent")]
     hidden = {token for token in tokens if _preview_update(token)[0] == 0}
 
-    internal = ("AccessKey", "CatchUp", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
-    internal += ("Intent", "Removals")
+    internal = ("CatchUp", "ChangeCheck", "Identity", "KeyBackup", "Removals")
+    internal += ("Contents", "Routing")  # These show their items instead.
     assert hidden == {f"rucket:platform:{name}" for name in internal}

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from rucket_platform.stacks.status import check_nodes, plaintext
+from rucket_platform.provider.engine.stack_state import plaintext
+from rucket_platform.stacks.status import check_nodes
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate
 from tests.unit.platform.stacks.status_endpoints import Region, endpoint, nobody

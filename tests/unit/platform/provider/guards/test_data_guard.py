@@ -19,8 +19,7 @@ from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import HostUnreachable, ResourceRefused
 from rucket_platform.hosts import peers
 from rucket_platform.provider import change_classes as rows
-from rucket_platform.provider.engine.operation import is_destroy_command
-from rucket_platform.provider.guards.change_check import ChangeCheckKind
+from rucket_platform.provider.plan.kinds import ChangeCheckKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.rucket_provider import RucketProvider
@@ -328,20 +327,6 @@ def test_a_helm_release_protects_itself_and_tolerates_unknown_values(deployed: D
     assert diff(values=UNKNOWN) == ["values"]
     assert rows.KUBERNETES_LOCATION.text in _refusal(lambda: diff(namespace="other"))
     assert rows.S3_REGION.text in _refusal(lambda: diff(values={"region": "europe"}))
-
-
-@pytest.mark.parametrize(
-    ("arguments", "expected"),
-    [
-        ("destroy --yes", True),
-        ("--non-interactive -C infra down", True),
-        ("up --stack destroy", False),
-        ("-C destroy up", False),
-        ("", False),
-    ],
-)
-def test_only_the_destroy_command_counts_as_destroying(arguments: str, *, expected: bool) -> None:
-    assert is_destroy_command(arguments.split()) is expected
 
 
 RENAMED = stack(region() | {"name": "europe", "s3_region": "eu"}, region("us"), replicate=True)

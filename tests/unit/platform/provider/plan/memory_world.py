@@ -9,6 +9,8 @@ from itertools import count
 
 from rucket_platform.components.removals import declared_contents
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
+from rucket_platform.provider.engine import stack_state
+from rucket_platform.provider.erasure import CONSENT, missing_consent
 from rucket_platform.provider.plan import planner, storage
 from rucket_platform.provider.plan.ledger import (
     USERS,
@@ -37,7 +39,7 @@ class MemoryWorld(logging.Handler):
     regions = ("eu", "us", "ap")
     accidents = (
         *("down", "partial_destroy", "stale_state", "stale_state", "lose_state", "lose_disk"),
-        *("manual_key", "interrupt", "add_region"),
+        *("manual_key", "interrupt", "add_region", "option", "option"),
     )
 
     def __init__(self, monkeypatch):
@@ -53,6 +55,7 @@ class MemoryWorld(logging.Handler):
             (planner.Planner, "_running", lambda _, name, __: name),
             (planner._logger, "handlers", [self]),
             (planner._logger, "propagate", False),
+            (stack_state, "read_resources", lambda *_: self._resources),
             (storage, "read_copies", self._read_ledgers),
             (storage, "write_copies", self._write_ledgers),
             (storage, "saved_key_ids", self._saved_key_ids),
@@ -65,23 +68,34 @@ class MemoryWorld(logging.Handler):
         self._ledgers, self._saved_keys, self._reported = {}, {}, {}
         self._state, self._backup = {}, {}
         self._numbers, self._lines, self._inputs = count(), [], {}
+        self._resources = []
 
     def emit(self, record):
         self._lines.append(record.getMessage())
 
     # --- The engine
 
-    def run(self, command, topology, variables, *, is_interrupted=False):
+    def run(self, command, topology, variables, *, is_interrupted=False, option=None):
         for name in ("RUCKET_LOST_REGIONS", "RUCKET_ADOPT_REGIONS"):
             self._monkeypatch.setenv(name, variables.get(name, ""))
         inputs, engine, self._lines = self._check_inputs(topology), planner.Planner(None), []
+        self._monkeypatch.setenv(CONSENT, "" if option == "no_consent" else "yes")
+        contents = {"type": "rucket:platform:Contents", "urn": "::eu", option: True}
+        self._resources = [contents | {"urn": f"::{name}"} for name in inputs["contents"]]
+        if option == "state_delete":
+            self._resources = []
         try:
-            ledger = engine.check(self._state, inputs)
+            further_inputs = engine.check(self._state, inputs)
+            for name, region in inputs["contents"].items():
+                if option not in ("exclude", "exclude_variable"):
+                    engine.admit(name, (decode_entry(each).thing for each in region["entries"]))
             if command == "preview":
                 return Outcome(
                     "\n".join(self._lines), is_unchanged=not engine.has_work(self._reported)
                 )
-            self._state = {**inputs, planner.LEDGER: ledger}
+            if engine.unconfirmed:
+                return Outcome(str(missing_consent(engine.unconfirmed)), is_done=False)
+            self._state = inputs | further_inputs
             self._start_nodes(list(inputs["contents"]), replicates=topology["replicate"])
             reported = {name: self._create(engine, name, inputs) for name in inputs["contents"]}
             if not is_interrupted:
@@ -101,6 +115,8 @@ class MemoryWorld(logging.Handler):
             ]
             replicas = names if topology["replicate"] else []
             self._inputs[text] = {
+                "stack": "organization/rucket/test",
+                "data": "keep",
                 "layouts": [{"name": it, "s3_region": it, "replicas": replicas} for it in names],
                 "contents": declared_contents(read_topology({**topology, "regions": regions})),
             }

@@ -1,40 +1,44 @@
-"""Which deletions of buckets, identities and keys reach the server."""
-
-import asyncio
+"""Deleting a resource never reaches a bucket, an identity or a key."""
 
 import pytest
-from pulumi.provider.experimental.provider import ConfigureRequest, DeleteRequest
+from pulumi.provider.experimental.provider import DeleteRequest
 
 from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.erasure import CONSENT
+from rucket_platform.provider.plan.conversion import EARLIER_TYPES
+from rucket_platform.provider.plan.items import CONTENTS, ROUTING
 from rucket_platform.provider.properties import to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate, urn
 
-_PARENTS = "rucket:platform:Deployment$rucket:platform:Region$"
-_TYPES = (
-    *("Bucket", "BucketRouting", "CopyKey", "User", "UserKeys"),
-    *("IamUser", "IamGroup", "IamPolicy", "IamRole", "OidcProvider"),
-)
+
+def _delete(token, **state):
+    request = DeleteRequest(urn(token), "photos", to_engine(state, frozenset()), 0)
+    return RucketProvider(FakeSubstrate()).delete(request)
 
 
-def _is_forgotten(types, resource_id="a b", **settings):
-    provider, arguments = RucketProvider(FakeSubstrate()), to_engine(settings, frozenset())
-    configuration = ConfigureRequest({}, arguments, accept_secrets=True, accept_resources=True)
-    asyncio.run(provider.configure(configuration))
-    state = to_engine({"bucket": resource_id}, frozenset())
-    try:
-        asyncio.run(provider.delete(DeleteRequest(urn(types), resource_id, state, 0)))
-    except ResourceRefused:  # The provider has no endpoint, so an attempt to delete is refused.
-        return False
-    return True
+async def test_a_deletion_sends_no_request_even_with_consent(monkeypatch):
+    monkeypatch.setenv(CONSENT, "yes")
+    bucket, requests = {"bucket": "photos", "force_destroy": True}, []
+
+    class Recording(StubHandler):
+        def parse_request(self):
+            requests.append(self.raw_requestline)
+            return super().parse_request()
+
+    with StubServer(Recording) as server:
+        keys = dict.fromkeys(("s3_region", "access_key_id", "secret_access_key"), "eu")
+        state = {"connection": {"endpoint": server.url, **keys}, "items": {"bucket photos": bucket}}
+        for token in (CONTENTS, ROUTING, *EARLIER_TYPES):
+            await _delete(token, **state, **bucket)
+
+    assert requests == []
 
 
-@pytest.mark.parametrize("name", _TYPES)
-def test_only_a_deployment_forgets_its_contents(name):
-    assert _is_forgotten(f"{_PARENTS}rucket:platform:{name}")
-    assert not _is_forgotten(f"rucket:platform:{name}")
+async def test_a_bucket_that_an_earlier_release_protected_stops_a_destroy(monkeypatch):
+    with pytest.raises(ResourceRefused, match="RUCKET_UNPROTECT=photos"):
+        await _delete(CONTENTS, region="eu", protected=["bucket photos"])
 
-
-def test_a_programs_own_provider_keeps_what_is_declared_elsewhere():
-    assert _is_forgotten("rucket:platform:UserKeys", declared_elsewhere="Bucket/c User/a%20b")
-    assert not _is_forgotten("rucket:platform:Bucket", declared_elsewhere="Bucket/c User/a%20b")
+    monkeypatch.setenv("RUCKET_UNPROTECT", "photos")
+    await _delete(CONTENTS, region="eu", protected=["bucket photos"])

@@ -1,72 +1,71 @@
-"""`pulumi up --target` and `--exclude` leave out the resources that record and remove contents."""
+"""What Pulumi's options, and a missing consent, keep from the plan."""
 
 import pytest
-from pulumi.provider.experimental.provider import CheckRequest, DeleteRequest
 
-from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.engine import operation
-from rucket_platform.provider.properties import to_engine
-from rucket_platform.provider.rucket_provider import RucketProvider
-from tests.unit.platform.provider.fake_nodes import FakeSubstrate
+from rucket_platform.provider.plan.ledger import Kind
 from tests.unit.platform.provider.plan.memory_world import MemoryWorld
 
-_URN = (
-    "urn:pulumi:test::rucket::rucket:platform:Deployment$rucket:platform:Region$"
-    "rucket:platform:Bucket::eu-photos"
-)
-_KEPT = {"bucket": "photos", "force_destroy": False}
-_FORCED = {"bucket": "photos", "force_destroy": True}
+_CONTENTS = {"buckets": [{"name": "photos", "force_destroy": True}], "users": [{"name": "ann"}]}
+
+
+def _up(world, option=None, **contents):
+    topology = {"replicate": False, "regions": [{"name": "eu", **contents}]}
+    return world.run("up", topology, {}, option=option)
 
 
 @pytest.fixture
-def engine(monkeypatch):
-    return lambda *words: monkeypatch.setattr(operation, "_engine_arguments", lambda: list(words))
-
-
-def check(old, new):
-    request = CheckRequest(_URN, to_engine(old, frozenset()), to_engine(new, frozenset()), b"")
-    return RucketProvider(FakeSubstrate()).check(request)
-
-
-def delete():
-    request = DeleteRequest(_URN, "photos", to_engine(_KEPT, frozenset()), 0)
-    return RucketProvider(FakeSubstrate()).delete(request)
-
-
-@pytest.mark.parametrize("words", [("--exclude", _URN), (f"--exclude={_URN}",), ("-t", "other")])
-def test_a_partial_up_deletes_nothing(monkeypatch, engine, words):
+def world(monkeypatch):
     world = MemoryWorld(monkeypatch)
-
-    def up(*buckets):
-        regions = [{"name": "eu", "buckets": list(buckets)}]
-        return world.run("up", {"replicate": False, "regions": regions}, {})
-
-    engine("up", *words)
-    assert up({"name": "photos", "force_destroy": True}).is_done
+    assert _up(world, **_CONTENTS).is_done
     world.put("eu", "photos", "cat.jpg", ())
+    return world
 
-    assert "without `--target` or `--exclude`" in up().text
+
+@pytest.mark.parametrize(
+    ("option", "refusal"),
+    [
+        ("exclude", "leaves out changes to the contents of region eu"),
+        ("protect", "User ann in region eu is protected"),
+        ("state_delete", "state has lost the contents of region eu"),
+        ("no_consent", "would erase bucket photos in region eu"),
+    ],
+)
+def test_a_refused_up_removes_nothing(world, option, refusal):
+    (key,) = world.keys("eu", "ann")
+
+    outcome = _up(world, option)
+
+    assert not outcome.is_done
+    assert refusal in outcome.text
     assert world.has("eu", "photos", "cat.jpg")
+    assert world.accepts("eu", key)
 
 
-@pytest.mark.parametrize("old", [{}, _FORCED])
-async def test_a_targeted_up_refuses_a_change_that_the_ledger_must_record(engine, old):
-    engine("up", "--target", _URN)
+def test_retained_things_stay_after_the_option_has_gone(world):
+    (key,) = world.keys("eu", "ann")
 
-    with pytest.raises(ResourceRefused, match="without `--target`"):
-        await check(old, _KEPT)
+    assert "User ann in region eu stays on the servers" in _up(world, "retainOnDelete").text
+    assert _up(world).is_done
 
-
-async def test_a_targeted_up_can_change_a_setting(engine):
-    engine("up", "--target", _URN)
-
-    assert not (await check(_KEPT, _KEPT | {"tags": {"team": "web"}})).failures
+    assert world.has("eu", "photos", "cat.jpg")
+    assert world.accepts("eu", key)
 
 
-async def test_a_targeted_up_does_not_report_a_deletion_that_it_leaves_out(engine):
-    engine("up", "--target", _URN)
-    with pytest.raises(ResourceRefused, match="without `--target`"):
-        await delete()
+def test_protection_lets_keys_rotate(world):
+    for count in (2, 1):
+        users = [{"name": "ann", "access_keys": count}]
+        assert _up(world, "protect", **_CONTENTS | {"users": users}).is_done
 
-    engine("destroy", "--target", _URN)
-    await delete()
+
+def test_an_empty_bucket_is_deleted_without_consent(world):
+    world.delete("eu", (Kind.BUCKET, "photos"))
+    _up(world, **_CONTENTS)
+
+    assert "delete bucket photos in region eu (empty)" in _up(world, "no_consent").text
+
+
+def test_an_unfinished_up_withdraws_the_permission_to_erase(world):
+    topology = {"replicate": False, "regions": [{"name": "eu", "buckets": [{"name": "photos"}]}]}
+    world.run("up", topology, {}, is_interrupted=True)
+
+    assert "bucket photos is not empty" in _up(world).text

@@ -182,7 +182,7 @@ def test_a_former_replica_of_an_identity_is_reported_until_its_region_declares_i
     assert not make_plan(replace(found, declared={"eu": [APP], "us": [APP]})).notes
 
 
-def test_a_grant_that_a_restore_has_revived_is_reported():
+def test_a_grant_that_a_restore_has_revived_fails_the_up():
     role, public = Entry(Kind.ROLE, "ci", ("eu",)), replace(PHOTOS, settings=("policy", "tags"))
     found = [(role, Found()), (PHOTOS, Found(declaration={"policy": {}, "tags": {}}))]
     removed = situation([role, public], [PHOTOS], found)
@@ -191,12 +191,15 @@ def test_a_grant_that_a_restore_has_revived_is_reported():
     plan = make_plan(replace(removed, ledger=ledger))
 
     assert not plan.removals
-    assert [note.partition(",")[0] for note in plan.notes] == [
+    assert [note.partition(",")[0] for note in plan.revived] == [
         "IAM role ci in region eu exists",
         "Bucket photos in region eu has policy",
     ]
-    assert not make_plan(replace(removed, ledger=ledger, declared={"eu": [role, public]})).notes
-    assert not make_plan(replace(situation([], [PHOTOS], [(PHOTOS, FULL)]), ledger=ledger)).notes
+    assert not make_plan(replace(removed, ledger=ledger, declared={"eu": [role, public]})).revived
+    assert not make_plan(replace(situation([], [PHOTOS], [(PHOTOS, FULL)]), ledger=ledger)).revived
+    accepted = replace(removed, ledger=ledger, accepted=frozenset({"ci", "photos"}))
+    assert not make_plan(accepted).revived
+    assert not finished(accepted, {})["eu"].revoked
 
 
 @pytest.mark.parametrize("on_removal", [OnRemoval.DELETE, OnRemoval.ERASE])

@@ -4,20 +4,21 @@ import asyncio
 import itertools
 
 import pytest
-from pulumi.provider.experimental.provider import ConfigureRequest, ReadRequest
+from pulumi.provider.experimental.provider import ReadRequest
 
 from rucket_platform.errors import PlatformError
+from rucket_platform.provider.plan.items import CONTENTS
 from rucket_platform.provider.properties import from_engine, to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
 from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate, urn
 
 STATES = {
-    "Bucket": {"bucket": "name"},
-    "User": {"user": "name"},
-    "UserKeys": {"user": "name", "key_count": 1},
-    "IamUser": {"user": "name", "key_count": 1},
-    "IamGroup": {"group": "name"},
+    "bucket": {"bucket": "name"},
+    "user": {"user": "name"},
+    "access keys of": {"user": "name", "key_count": 1},
+    "IAM user": {"user": "name", "key_count": 1},
+    "IAM group": {"group": "name"},
 }
 
 
@@ -47,24 +48,27 @@ class HasNoQuorum(RejectsTheKey):
 
 
 def _read(kind, state, handler, *, node_count=1):
-    provider = RucketProvider(FakeSubstrate())
-    properties = to_engine(state, frozenset())
+    """Return the item's state after a refresh, which must schedule a comparison."""
+    title = f"{kind} name"
     with StubServer(handler) as server:
         region = {
             "endpoint": server.url,
-            "other_endpoints": " ".join([server.url] * (node_count - 1)),
+            "other_endpoints": [server.url] * (node_count - 1),
             **dict.fromkeys(("s3_region", "access_key_id", "secret_access_key"), "old"),
         }
-        arguments = to_engine(region, frozenset())
-        asyncio.run(provider.configure(ConfigureRequest({}, arguments, True, True)))  # noqa: FBT003
-        request = ReadRequest(urn(f"rucket:platform:{kind}"), "name", properties, properties)
-        return from_engine(asyncio.run(provider.read(request)).properties)
+        items = {title: state}
+        recorded = {"region": "eu", "connection": region, "items": items, "applied": items}
+        properties = to_engine(recorded, frozenset())
+        request = ReadRequest(urn(CONTENTS), "contents", properties, properties)
+        found = from_engine(asyncio.run(RucketProvider(FakeSubstrate()).read(request)).properties)
+    assert found["compared"] is False
+    return found["items"][title]
 
 
 @pytest.mark.parametrize("kind", STATES)
 def test_the_state_is_kept_if_a_node_rejects_the_recorded_root_key(kind, caplog):
     assert _read(kind, STATES[kind], RejectsTheKey) == STATES[kind]
-    assert "was not checked for drift" in caplog.text
+    assert "were not checked for drift" in caplog.text
 
 
 def test_the_state_is_kept_if_one_of_the_pods_behind_a_service_rejects_the_key():
@@ -76,19 +80,14 @@ def test_the_state_is_kept_if_one_of_the_pods_behind_a_service_rejects_the_key()
             is_old_pod = self.path == "/_admin/v1/info" and next(checks) % 5
             return (self.path,) if is_old_pod else RejectsTheKey.accepted_paths
 
-    assert _read("Bucket", STATES["Bucket"], OneOfFivePodsRejectsTheKey) == STATES["Bucket"]
+    assert _read("bucket", STATES["bucket"], OneOfFivePodsRejectsTheKey) == STATES["bucket"]
 
 
-@pytest.mark.parametrize(("kind", "node_count"), [("Bucket", 3), ("User", 3), ("User", 1)])
+@pytest.mark.parametrize(("kind", "node_count"), [("bucket", 3), ("user", 3), ("user", 1)])
 def test_the_state_is_kept_if_no_node_is_ready(kind, node_count):
     assert _read(kind, STATES[kind], HasNoQuorum, node_count=node_count) == STATES[kind]
 
 
 def test_a_healthy_region_that_refuses_one_resource_fails_the_refresh():
     with pytest.raises(PlatformError, match=r"403|Refused"):
-        _read("Bucket", STATES["Bucket"], RefusesOnlyTheResource, node_count=3)
-
-
-def test_an_import_fails_if_the_key_is_rejected():
-    with pytest.raises(PlatformError, match=r"403|Refused"):
-        _read("Bucket", {}, RejectsTheKey)
+        _read("bucket", STATES["bucket"], RefusesOnlyTheResource, node_count=3)

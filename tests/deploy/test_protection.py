@@ -1,0 +1,154 @@
+"""Pulumi's options keep a region's contents, and nothing is erased without consent in that run."""
+
+import json
+
+import pytest
+
+from rucket_platform.provider.erasure import CONSENT
+from tests.deploy.project import region, released_code, s3_client
+
+_UP = ("up", "--yes", "--skip-preview")
+_NO_CONSENT = {CONSENT: ""}
+_PHOTOS = {"name": "photos", "force_destroy": True}
+_PROGRAM = """
+import pulumi
+from rucket_platform.stacks.program import deploy_stack_file
+
+def change(args):
+    if args.type_ == "rucket:platform:{type}" and args.name.endswith("{name}"):
+        options = pulumi.ResourceOptions.merge(args.opts, pulumi.ResourceOptions({option}))
+        return pulumi.ResourceTransformationResult(args.props, options)
+
+pulumi.runtime.register_stack_transformation(change)
+deploy_stack_file()
+"""
+
+
+def _set_option(project, option, type_name="Contents", name=""):
+    text = _PROGRAM.format(type=type_name, name=name, option=option)
+    (project.infra / "__main__.py").write_text(text)
+
+
+def _resources(project):
+    return json.loads(project.pulumi("stack", "export").out)["deployment"]["resources"]
+
+
+def _urn(project, suffix):
+    (urn,) = (each["urn"] for each in _resources(project) if each["urn"].endswith(suffix))
+    return urn
+
+
+def _buckets(s3):
+    return {each["Name"] for each in s3.list_buckets()["Buckets"]}
+
+
+def _deploy(project, **fields):
+    eu = region("eu")
+    project.declare(
+        {"regions": [eu | {"buckets": [_PHOTOS], "users": [{"name": "ann"}]}], **fields}
+    )
+    project.run("up")
+    outputs = project.regions()["eu"]
+    s3_client(outputs).put_object(Bucket="photos", Key="a", Body=b"kept")
+    project.declare({"regions": [eu], **fields})
+    return s3_client(outputs), s3_client(outputs, *outputs["users"]["ann"])
+
+
+@pytest.mark.long
+def test_an_erasure_needs_consent_in_the_same_run(project):
+    root, ann = _deploy(project, data="delete")
+    data = project.node_directory("eu", "eu-1") / "data"
+
+    refused = project.run("up", expect=1, extra=_NO_CONSENT)
+
+    assert "would erase bucket photos in region eu (1 versions, 4 bytes)" in refused.err
+    assert _buckets(root) == {"photos"}
+    ann.list_buckets()
+    assert "Kept the data of node eu-1" in project.run("down", extra=_NO_CONSENT).err
+    assert data.exists()
+    assert "Erased all objects in bucket photos" in project.run("up", "-y", extra=_NO_CONSENT).err
+    project.run("down", "--yes", extra=_NO_CONSENT)
+    assert not data.exists()
+
+
+@pytest.mark.slow
+def test_protected_contents_lose_nothing(project):
+    root, ann = _deploy(project)
+    project.pulumi("state", "protect", "--yes", _urn(project, "Contents::eu"))
+
+    for command in ("preview", "up"):
+        assert "photos in region eu is protected" in project.run(command, expect=1).err
+    assert "photos in region eu is protected" in project.pulumi(*_UP, expect=1).all
+
+    project.pulumi("state", "unprotect", "--yes", "--all")
+    _set_option(project, "protect=True", "Deployment")
+    assert "photos in region eu is protected" in project.pulumi(*_UP, expect=1).all
+    assert _buckets(root) == {"photos"}
+    ann.list_buckets()
+
+
+@pytest.mark.slow
+def test_a_run_that_leaves_the_contents_out_removes_nothing(project):
+    root, ann = _deploy(project)
+    urn, refusal = _urn(project, "Contents::eu"), "leaves out changes to the contents of region eu"
+
+    assert refusal in project.pulumi(*_UP, "--exclude", urn, expect=1).all
+    assert refusal in project.pulumi(*_UP, expect=1, extra={"PULUMI_OPTION_EXCLUDE": urn}).all
+    project.pulumi(*_UP, "--target", _urn(project, "Node::eu-eu-1"), expect=1)
+    _set_option(project, "ignore_changes=['items']")
+    assert refusal in project.pulumi(*_UP, expect=1).all
+    project.pulumi("state", "delete", "--yes", "--target-dependents", urn)
+    assert "state has lost the contents of region eu" in project.pulumi(*_UP, expect=1).all
+
+    assert _buckets(root) == {"photos"}
+    ann.list_buckets()
+
+
+@pytest.mark.slow
+def test_retained_contents_leave_the_stack_and_stay_on_the_servers(project):
+    _set_option(project, "retain_on_delete=True")
+    root, ann = _deploy(project)
+
+    assert "Bucket photos in region eu stays on the servers" in project.run("up").err
+    _set_option(project, "")
+    project.run("up")
+
+    assert _buckets(root) == {"photos"}
+    ann.list_buckets()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_conversion_keeps_the_keys_and_the_options_of_each_bucket(project):
+    release, eu = released_code(project.directory / "old", "8492525"), region("eu")
+    names = ("protected", "retained", "plain")
+    eu["users"] = [{"name": "ann"}, {"name": "app", "iam": True}]
+
+    def declare(*buckets):
+        declared = [{"name": name, "force_destroy": True} for name in buckets]
+        project.declare({"data": "delete", "regions": [eu | {"buckets": declared}]})
+
+    declare(*names)
+    _set_option(project, "retain_on_delete=True", "Bucket", "eu-retained")
+    project.run("up", extra=release)
+    project.pulumi("state", "protect", "--yes", _urn(project, "Bucket::eu-protected"))
+    before = project.regions()["eu"]
+    root = s3_client(before)
+    for name in names:
+        root.put_object(Bucket=name, Key="a", Body=b"kept")
+    # The state is then the only record of the secret keys.
+    (project.node_directory("eu", "eu-1") / "access-keys.json").write_text("{}")
+
+    assert "plain `pulumi` cannot convert" in project.pulumi(*_UP, expect=1).all
+    declare("protected")
+    assert "replaced" not in project.run("up").err
+
+    assert project.regions()["eu"] == before
+    assert _buckets(root) == {"protected", "retained"}
+    assert not [each for each in _resources(project) if each["type"].endswith(":Bucket")]
+    project.pulumi("preview", "--expect-no-changes")
+    assert "RUCKET_UNPROTECT=protected" in project.run("down", expect=1).err
+    declare()
+    assert "RUCKET_UNPROTECT=protected" in project.run("up", expect=1).err
+    project.run("up", "--unprotect", "protected")
+    assert _buckets(root) == {"retained"}

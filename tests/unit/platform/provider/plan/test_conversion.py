@@ -1,0 +1,69 @@
+"""The state of earlier releases, in which each bucket and identity was a resource."""
+
+from rucket_platform.provider.plan.conversion import convert, release_protected
+from rucket_platform.provider.plan.items import CONTENTS, ROUTING
+from rucket_platform.provider.plan.ledger import Entry, Kind, RegionLedger
+
+_REGION = {"urn": "urn::rucket:platform:Region::eu", "type": "rucket:platform:Region"}
+
+
+def _resource(kind, fields, **options):
+    return {
+        "urn": f"urn::{kind}::{'-'.join(map(str, fields.values()))}",
+        "type": f"rucket:platform:{kind}",
+        "parent": _REGION["urn"],
+        "inputs": dict(fields),
+        "outputs": dict(fields),
+        **options,
+    }
+
+
+def test_each_bucket_keeps_its_own_option_and_its_node_stays_protected():
+    node = _resource("Node", {"node": "eu-1"})
+    protected = _resource("Bucket", {"bucket": "a"}, protect=True, dependencies=[node["urn"]])
+    retained = _resource("Bucket", {"bucket": "b"}, retainOnDelete=True)
+    resources = [_REGION, node, protected, retained, _resource("Bucket", {"bucket": "c"})]
+
+    assert release_protected(resources)
+
+    assert [each for each in resources if each.get("protect")] == [node]
+    guards = {"bucket a": "protect", "bucket b": "retainOnDelete"}
+    assert convert(resources).guards == {"eu": guards}
+    assert convert(resources, ignores_retention=True).guards == {"eu": {"bucket a": "protect"}}
+
+
+def test_an_inherited_option_stays_with_the_parent():
+    for option in ("protect", "retainOnDelete"):
+        bucket = _resource("Bucket", {"bucket": "a"}, **{option: True})
+        resources = [_REGION | {option: True}, bucket]
+        release_protected(resources)
+
+        assert convert(resources).guards == {}
+
+
+def test_keys_with_resources_of_their_own_keep_their_order():
+    keys = [{"access_key_id": name, "secret_access_key": "s"} for name in ("old", "new")]
+    records = [_resource("AccessKey", {"user": "ann", "number": n + 1, **keys[n]}) for n in (1, 0)]
+
+    items = convert([_REGION, *records]).state_of(CONTENTS, "eu")["items"]
+
+    assert items["access keys of ann"]["access_keys"] == keys
+
+
+def test_the_first_ledger_learns_the_settings_and_the_keys_of_copies():
+    conversion = convert(
+        [
+            _REGION,
+            _resource("Bucket", {"bucket": "a", "policy": "p", "versioning": "Enabled"}),
+            _resource("BucketRouting", {"bucket": "a", "consistency": "Global"}),
+            _resource("CopyKey", {"bucket": "a", "source": "us", "destination": "eu"}),
+        ]
+    )
+
+    ledger = conversion.completed({"eu": RegionLedger(1, (Entry(Kind.BUCKET, "a"),))})
+
+    assert ledger["eu"].entries == (
+        Entry(Kind.BUCKET, "a", settings=("consistency", "policy")),
+        Entry(Kind.COPY_KEY, "a/us/eu"),
+    )
+    assert list(conversion.state_of(ROUTING, "eu")["items"]) == ["replication and routing of a"]

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import pytest
 
+from rucket_platform.provider.erasure import CONSENT
 from tests.deploy.project import Project
 from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
@@ -90,6 +91,24 @@ def test_up_refuses_a_cluster_on_kept_volumes_without_its_secret(project) -> Non
     project.declare(_topology(replicas=3))
 
     assert "has no cluster_secret" in project.run("up", expect=1).err
+
+
+def test_a_destroy_without_consent_keeps_the_volumes_and_their_secret(
+    store, project, bodies
+) -> None:
+    project.declare(_topology("delete"))
+    project.run("up")
+    secret = store.get(f"secret/{_NAME}")["data"]
+
+    report = project.pulumi("destroy", "--yes", "--skip-preview", extra={CONSENT: ""}).all
+
+    assert f"Kept the volumes of region {_NAME}" in report
+    assert not store.kubectl("get", "statefulsets")
+    assert "ownerReferences" not in store.get(f"pvc/data-{_NAME}-0")["metadata"]
+    assert store.get(f"secret/{_NAME}")["data"] == secret
+    project.run("up")
+    with store.client_of_service() as client:
+        assert differing(client, bodies) == []
 
 
 def test_up_reinstalls_a_release_and_down_names_the_erased_claims(store, project, bodies) -> None:

@@ -122,13 +122,10 @@ def test_volumes_are_erased_only_if_the_state_the_file_and_helm_agree(
     store, project, shell, bodies
 ) -> None:
     store.helm(*_UPGRADE, "--set=persistence.whenDeleted=Delete")
-    assert "its volumes would be erased" in shell.type("make down", expect=2).err
+    assert "Erased" not in shell.type("make down").all
     project.declare(_topology("delete"))
     shell.type("make up")
     project.declare(_topology("keep"))
-    assert "was deployed with `data: delete`" in shell.type("make down", expect=2).err
-
-    shell.type("make up")
     assert "Erased" not in shell.type("make down").all
     project.declare(_topology("delete"))
     shell.type("make up")

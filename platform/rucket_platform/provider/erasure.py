@@ -15,7 +15,7 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.invocation import command, confirmed_command
 from rucket_platform.provider.host_properties import lost_hosts
 from rucket_platform.substrates.disk_changes import DiskLayout
-from rucket_platform.substrates.helm_releases import volume_policy
+from rucket_platform.substrates.helm_releases import volume_policy, with_kept_volumes
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import DataRemoval
 
@@ -67,23 +67,26 @@ def stored_data(token: str, state: Properties) -> str | None:
     return "the stored metrics of Prometheus" if token == _MONITORING else None
 
 
-def require_kept_volumes(token: str, state: Properties, *, keeps_data: bool) -> None:
-    """Refuse a deletion that must not erase, if Kubernetes or a cloud would then erase the volumes.
+def cloud_volumes_refusal(region: str, *, keeps_data: bool) -> ResourceRefused:
+    """Return the error for a deletion after which a cloud would erase volumes that must stay.
+
+    The volumes are resources of another provider, so only a failure keeps the engine from them.
 
     Args:
         keeps_data: Whether the reason is the stack file, as opposed to a missing consent.
     """
-    has_machine = token == _HOST_NODE and state.get("instance_id") is not None
-    if not may_erase(state) or not (token == _RELEASE or has_machine):
-        return
     erase = "set `data: delete` and " * keeps_data + consent_advice("down")
-    raise ResourceRefused(
-        f"region {state['region']} was deployed with `data: delete`, so its volumes would be "
-        "erased. No data was erased. To keep the data, set `data: keep`, "
-        + ("remove any chart value `persistence.whenDeleted: Delete`, " * (token == _RELEASE))
-        + f"run `{command('up')}` with the region in the stack file, and then repeat this command. "
-        f"To erase the data, {erase}."
+    return ResourceRefused(
+        f"region {region} was deployed with `data: delete`, so its volumes would be erased along "
+        "with its machines. No data was erased. To keep the data, set `data: keep`, run "
+        f"`{command('up')}` with the region in the stack file, and then repeat this command. To "
+        f"erase the data, {erase}."
     )
+
+
+def has_cloud_volumes(token: str, state: Properties, *, is_in_cloud: bool = False) -> bool:
+    """Whether a resource is a node on a machine that the same program creates."""
+    return token == _HOST_NODE and (is_in_cloud or state.get("instance_id") is not None)
 
 
 def permitted_state(token: str, state: Properties, declared: str | None) -> Properties:
@@ -93,7 +96,7 @@ def permitted_state(token: str, state: Properties, declared: str | None) -> Prop
         declared: The value of `data` that this run declares, or None in a destroy.
 
     Raises:
-        ResourceRefused: An update lacks the consent, or the volumes cannot be kept.
+        ResourceRefused: An update lacks the consent, or a cloud's volumes cannot be kept.
     """
     keeps_data = declared == DataRemoval.KEEP
     if not may_erase(state) or (has_consent() and not keeps_data):
@@ -101,11 +104,14 @@ def permitted_state(token: str, state: Properties, declared: str | None) -> Prop
     data = stored_data(token, state)
     if data is not None and declared == DataRemoval.DELETE:
         raise missing_consent([f"erase {data}"])
-    require_kept_volumes(token, state, keeps_data=keeps_data)
+    if has_cloud_volumes(token, state):
+        raise cloud_volumes_refusal(state["region"], keeps_data=keeps_data)
     if data is not None and not keeps_data:
         _logger.warning(
             "Kept %s. To erase it, deploy the stack again, and %s.", data, consent_advice("down")
         )
+    if token == _RELEASE:
+        return {**state, "values": with_kept_volumes(state["values"])}
     return {**state, "data": DataRemoval.KEEP.value}
 
 

@@ -137,6 +137,11 @@ class RucketProvider(Provider):
         del request
         return GetSchemaResponse(schema(self._kinds.values()))
 
+    async def check_config(self, request: CheckRequest) -> CheckResponse:
+        """Note the update, which may check no other resource if it has targets."""
+        note_declaration()
+        return await super().check_config(request)
+
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
         """Report the capabilities. The provider has no settings."""
         del request

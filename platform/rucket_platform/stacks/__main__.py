@@ -46,7 +46,12 @@ from rucket_platform.stacks.credentials import (
     rotation_note,
     select_credentials,
 )
-from rucket_platform.stacks.data_policy import check_volumes, erasures, read_data_policy
+from rucket_platform.stacks.data_policy import (
+    check_cloud_volumes,
+    erasures,
+    forbids_erasure,
+    read_data_policy,
+)
 from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
 from rucket_platform.stacks.health.summary import findings_table, measure_stack
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
@@ -306,13 +311,14 @@ class Commands:
         """Get or withhold the consent, and refuse before any resource is removed."""
         workspace = self._workspace
         policy, resources = read_data_policy(workspace.stack_file), self._engine.resources()
-        if policy.keeps_data:
+        if forbids_erasure(resources, policy):
             withhold_consent()
         elif is_interactive():
             confirm(workspace, "down", lambda: erasures(resources), self._progress.log)
-        check_volumes(resources, policy, is_confirmed=has_consent())
         if has_consent():
             guard_older_state(workspace, resources, self._last_deployment)
+        else:
+            check_cloud_volumes(resources, policy)
 
     def _last_deployment(self) -> DeploymentOutputs | None:
         outputs = self._engine.last_outputs()

@@ -15,7 +15,7 @@ from pulumi import automation
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
-from rucket_platform.provider.engine.operation import as_update
+from rucket_platform.provider.engine.operation import Operation, announced
 from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.plan.conversion import release_protected
 from rucket_platform.stacks.display import Changes, EngineDisplay, EngineLog
@@ -116,7 +116,7 @@ class Engine:
         if self._prepare_protected_resources():
             # The engine refuses their deletion only after the plan has been carried out.
             self.preview(is_quiet=True)
-        with as_update():
+        with announced(Operation.UPDATE):
             return self._run_operation(
                 "deploying",
                 "under half a minute",
@@ -147,11 +147,12 @@ class Engine:
             StackError: A resource could not be removed.
         """
         self.require_stack()
-        return self._run_operation(
-            "removing",
-            "under half a minute",
-            lambda stack, **options: stack.destroy(show_secrets=False, **options),
-        ).count
+        with announced(Operation.DESTROY):
+            return self._run_operation(
+                "removing",
+                "under half a minute",
+                lambda stack, **options: stack.destroy(show_secrets=False, **options),
+            ).count
 
     def outputs(self) -> dict[str, Any]:
         """Return the stack's outputs with secrets decrypted.

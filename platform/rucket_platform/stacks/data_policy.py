@@ -13,7 +13,12 @@ import yaml
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
 from rucket_platform.provider.engine.stack_state import plaintext
-from rucket_platform.provider.erasure import may_erase, require_kept_volumes, stored_data
+from rucket_platform.provider.erasure import (
+    cloud_volumes_refusal,
+    has_cloud_volumes,
+    may_erase,
+    stored_data,
+)
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.helm_releases import volume_policy
 from rucket_platform.topology import DataRemoval
@@ -73,15 +78,19 @@ def erasures(resources: Sequence[Mapping[str, Any]]) -> list[str]:
     return [f"erase {data}" for data in found if data is not None]
 
 
-def check_volumes(
-    resources: Sequence[Mapping[str, Any]], policy: DataPolicy, *, is_confirmed: bool
-) -> None:
-    """Refuse a destroy that could not keep volumes, before it removes any resource."""
+def forbids_erasure(resources: Sequence[Mapping[str, Any]], policy: DataPolicy) -> bool:
+    """Whether the stack file keeps data that the state would let a destroy erase."""
+    return policy.keeps_data or any(
+        "values" in state and state["region"] in policy.kept_releases
+        for _, state in _erasable(resources)
+    )
+
+
+def check_cloud_volumes(resources: Sequence[Mapping[str, Any]], policy: DataPolicy) -> None:
+    """Refuse a destroy without consent that could not keep volumes, before it removes anything."""
     for token, state in _erasable(resources):
-        is_kept = policy.keeps_data or state.get("region") in policy.kept_releases
-        if is_kept or not is_confirmed:
-            machine = {"instance_id": ""} if policy.has_cloud_volumes else {}
-            require_kept_volumes(token, state | machine, keeps_data=is_kept)
+        if has_cloud_volumes(token, state, is_in_cloud=policy.has_cloud_volumes):
+            raise cloud_volumes_refusal(state["region"], keeps_data=policy.keeps_data)
 
 
 def _erasable(resources: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -31,6 +31,7 @@ _CHART_SUFFIXES: Final = frozenset({".json", ".py", ".tpl", ".txt", ".yaml"})
 _STATUS_TIMEOUT_S: Final = 30.0
 _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"
+_RETAINING: Final = "keeps its volumes: it is being uninstalled"
 _FIELD_CONFLICT: Final = "conflict occurred while applying"
 _LOCKED: Final = ("another operation", "has no deployed releases")
 _NOT_FOUND: Final = "release: not found"
@@ -181,21 +182,14 @@ class HelmReleases:
             raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
 
     def remove(self, plan: ReleasePlan) -> None:
-        """Uninstall the release. The chart's values determine whether the volumes are kept.
+        """Uninstall the release. The plan's values determine whether the volumes are kept.
 
         Raises:
             SubstrateError: Helm failed, or the volumes that the plan keeps would be lost.
         """
         keeps_volumes = volume_policy(plan.values) != "Delete"
-        # An upgrade that failed, or that bypassed Pulumi, may have changed the installed policy.
         if keeps_volumes and volume_policy(_values(plan)) == "Delete":
-            raise SubstrateError(
-                f"{plan.pods.title}: the last successful `up` kept the data, but the installed "
-                "release has `persistence.whenDeleted: Delete`, so its volumes would be erased. No "
-                "data was erased. To keep the data, run `helm rollback` to return to a revision "
-                "that retains the volumes, and repeat this command. To erase the data, run `helm "
-                "uninstall`."
-            )
+            _retain_volumes(plan)
         volumes = ReleaseVolumes(plan.pods, plan.values)
         if keeps_volumes:
             volumes.protect()
@@ -226,12 +220,34 @@ def volume_policy(values: Mapping[str, Any] | None) -> str | None:
     return policy
 
 
+def with_kept_volumes(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return chart values with which an uninstall keeps the volumes and their Secret."""
+    return {**values, "persistence": {**values.get("persistence", {}), "whenDeleted": "Retain"}}
+
+
+def _retain_volumes(plan: ReleasePlan) -> None:
+    """Change the installed policy. Patches would not do, because Helm reads its own record."""
+    command = (plan.name, str(CHART), "--reset-then-reuse-values", "--no-hooks")
+    result = _upgrade(plan, command, _RETAINING, with_kept_volumes({}), waits=False)
+    if result.returncode != 0:
+        raise SubstrateError(
+            f"{plan.pods.title}: Helm could not change the release to keep its volumes: "
+            f"{_reason(result).rstrip('.')}. No data was erased. Run `up` with `data: keep`, and "
+            "then repeat this command."
+        )
+
+
 def _upgrade(
-    plan: ReleasePlan, arguments: tuple[str, ...], description: str, values: Mapping[str, Any]
+    plan: ReleasePlan,
+    arguments: tuple[str, ...],
+    description: str,
+    values: Mapping[str, Any],
+    *,
+    waits: bool = True,
 ) -> subprocess.CompletedProcess[str]:
     """Run `helm upgrade`, and repeat it after an unfinished operation or a field conflict."""
-    options = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s", "--description", description)
-    command = ("upgrade", *arguments, *options, "-f", "-")
+    options = ("--timeout", f"{plan.timeout_s:.0f}s", "--description", description)
+    command = ("upgrade", *arguments, *["--wait"] * waits, *options, "-f", "-")
     upgrade = partial(_helm, plan, *command, values=values, timeout_s=plan.timeout_s * 3)
     result = upgrade("--labels", run_label())
     if any(message in result.stderr for message in _LOCKED):

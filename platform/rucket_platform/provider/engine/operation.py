@@ -1,19 +1,28 @@
 """Finds out whether the engine is updating the stack or only removing its resources.
 
-The provider protocol sends the same `Delete` request in both cases. However, an update checks the
-resources that the program declares before it deletes any others, and a destroy checks nothing.
+The provider protocol sends the same `Delete` request in both cases. However, an update checks what
+the program declares before it deletes anything, and a destroy checks nothing. Only an update whose
+program has lost its whole deployment looks like a destroy, so `rucketctl` names its operation.
 """
 
 from __future__ import annotations
 
 import os
 from contextlib import contextmanager
+from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_UPDATING: Final = "RUCKET_IS_UPDATING"
+_OPERATION: Final = "RUCKET_OPERATION"
+
+
+class Operation(StrEnum):
+    """What `rucketctl` has started the engine for."""
+
+    UPDATE = "update"
+    DESTROY = "destroy"
 
 
 class _Run:
@@ -22,24 +31,29 @@ class _Run:
 
 def start_run() -> None:
     """Record that the engine has started the provider, and has checked nothing yet."""
-    _Run.is_destroying = _UPDATING not in os.environ
+    _Run.is_destroying = os.environ.get(_OPERATION) != Operation.UPDATE
 
 
 @contextmanager
-def as_update() -> Iterator[None]:
-    """Mark the engines that start meanwhile, whose program may have lost its whole deployment."""
-    os.environ[_UPDATING] = "yes"
+def announced(operation: Operation) -> Iterator[None]:
+    """Name the operation of the engines that start meanwhile."""
+    os.environ[_OPERATION] = operation
     try:
         yield
     finally:
-        del os.environ[_UPDATING]
+        del os.environ[_OPERATION]
 
 
 def note_declaration() -> None:
-    """Record that the engine has checked a resource which the program declares."""
+    """Record that the engine has checked something that the program declares."""
     _Run.is_destroying = False
 
 
 def is_destroying() -> bool:
     """Whether the run declares nothing of Rucket's, as in `pulumi destroy`."""
     return _Run.is_destroying
+
+
+def is_announced_destroy() -> bool:
+    """Whether the run is `rucketctl down`, and therefore cannot be an update by mistake."""
+    return os.environ.get(_OPERATION) == Operation.DESTROY

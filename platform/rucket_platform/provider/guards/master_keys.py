@@ -26,7 +26,8 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
 from rucket_platform.installation import state_directory
 from rucket_platform.invocation import command
-from rucket_platform.provider.engine.operation import is_destroying
+from rucket_platform.provider.engine.operation import is_announced_destroy, is_destroying
+from rucket_platform.provider.erasure import CONSENT, has_consent
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.sites import Site, all_sites
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
@@ -139,7 +140,7 @@ class MasterKeysKind(ResourceKind):
         """Remove the copies at the sites where no node was ever installed.
 
         Raises:
-            ResourceRefused: The field was removed, and the state may have the only copy of a key.
+            ResourceRefused: The state may have the only copy of a key, and nobody has given it up.
                 The guard refuses a destroy that would erase unsaved keys.
         """
         del resource_id
@@ -147,11 +148,13 @@ class MasterKeysKind(ResourceKind):
             _check_destroy(state)
             return
         on_nodes = {key["master_key"] for key in _known({}, _read_all(_sites(state)))}
-        if any(key["master_key"] not in on_nodes for key in state["keys"]) and not is_destroying():
+        may_forget = is_destroying() and (has_consent() or is_announced_destroy())
+        if any(key["master_key"] not in on_nodes for key in state["keys"]) and not may_forget:
             raise ResourceRefused(
                 "No reachable node has a copy of the generated master keys, so the keys stay in "
                 "the stack's state. Backups may need them. Add `encryption: {key_version: "
-                f"{state['key_version']}}}` again, or remove the stack with `{command('down')}`."
+                f"{state['key_version']}}}` again, and run `up`. To discard the keys, remove the "
+                f"stack with `{command('down')}`, or set {CONSENT}=yes for `pulumi destroy`."
             )
         for site in _sites(state):
             with suppress(SubstrateError):

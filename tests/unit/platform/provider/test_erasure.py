@@ -11,7 +11,11 @@ from rucket_platform.provider.engine import operation
 from rucket_platform.provider.erasure import CONSENT, erased_data, permitted_state
 from rucket_platform.provider.properties import to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
-from rucket_platform.stacks.data_policy import check_volumes, read_data_policy
+from rucket_platform.stacks.data_policy import (
+    check_cloud_volumes,
+    forbids_erasure,
+    read_data_policy,
+)
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.unit.platform.provider.fake_helm import PLAN, helm
 from tests.unit.platform.provider.fake_nodes import NODE_TYPE, FakeSubstrate, inputs, urn
@@ -51,9 +55,8 @@ def policy(tmp_path):
     return read
 
 
-def check(kind, policy, *, is_confirmed=True):
-    resources = [{"type": f"rucket:platform:{kind}", "outputs": STATES[kind]}]
-    check_volumes(resources, policy, is_confirmed=is_confirmed)
+def resources(kind, **state):
+    return [{"type": f"rucket:platform:{kind}", "outputs": STATES[kind] | state}]
 
 
 @pytest.mark.parametrize("kind", ["Node", "HostNode", "Monitoring", "Credentials"])
@@ -77,15 +80,19 @@ def test_an_update_without_consent_refuses(permitted, kind):
         permitted(kind, "", "delete")
 
 
-@pytest.mark.parametrize(
-    ("kind", "state"), [("HelmRelease", {}), ("HostNode", {"instance_id": "i"})]
-)
 @pytest.mark.parametrize(("consent", "declared"), [("", None), ("yes", "keep")])
-def test_volumes_that_only_up_can_keep_refuse_the_deletion(
-    permitted, kind, state, consent, declared
+def test_a_release_keeps_its_volumes_without_consent_or_if_the_run_keeps_them(
+    permitted, consent, declared
 ):
+    state = permitted("HelmRelease", consent, declared)
+
+    assert state["values"] == {"persistence": {"whenDeleted": "Retain"}}
+
+
+@pytest.mark.parametrize(("consent", "declared"), [("", None), ("yes", "keep")])
+def test_a_clouds_volumes_that_must_stay_refuse_the_deletion(permitted, consent, declared):
     with pytest.raises(ResourceRefused, match="region eu was deployed with `data: delete`"):
-        permitted(kind, consent, declared, **state)
+        permitted("HostNode", consent, declared, instance_id="i")
 
 
 @pytest.mark.parametrize("topology", [{"data": "keep"}, {}, {"data": "kep"}, '{"data": "keep"}'])
@@ -95,15 +102,13 @@ def test_a_stack_file_keeps_the_data_unless_it_deletes_it(policy, topology):
 
 @pytest.mark.parametrize("topology", [{"data": "delete"}, None, {"secure": "v1:abc"}])
 def test_down_leaves_the_volumes_to_the_consent_if_the_file_does_not_keep_them(policy, topology):
-    check("HelmRelease", policy(topology))
-    with pytest.raises(ResourceRefused, match="its volumes would be erased"):
-        check("HelmRelease", policy(topology), is_confirmed=False)
+    assert not forbids_erasure(resources("HelmRelease"), policy(topology))
 
 
 def test_down_refuses_to_erase_a_clouds_volumes_that_the_file_keeps(policy):
-    check("HostNode", policy({"data": "keep"}))
+    check_cloud_volumes(resources("HostNode"), policy({"data": "keep"}))
     with pytest.raises(ResourceRefused, match="its volumes would be erased"):
-        check("HostNode", policy({"data": "keep"}, **{"rucket:aws": {}}))
+        check_cloud_volumes(resources("HostNode"), policy({"data": "keep"}, **{"rucket:aws": {}}))
 
 
 def test_chart_values_that_retain_the_volumes_outweigh_data_delete(policy):
@@ -111,9 +116,8 @@ def test_chart_values_that_retain_the_volumes_outweigh_data_delete(policy):
         values = {"persistence": {"whenDeleted": "Retain"}}
         return {"data": "delete", "regions": [{"name": name, "kubernetes": {"values": values}}]}
 
-    check("HelmRelease", policy(retaining("us")))
-    with pytest.raises(ResourceRefused, match="its volumes would be erased"):
-        check("HelmRelease", policy(retaining("eu")))
+    assert not forbids_erasure(resources("HelmRelease"), policy(retaining("us")))
+    assert forbids_erasure(resources("HelmRelease"), policy(retaining("eu")))
 
 
 def test_an_unreadable_topology_permits_no_erasure(policy):
@@ -130,17 +134,18 @@ def uninstall(helm, recorded, response):
 DELETING = """echo '{"persistence": {"whenDeleted": "Delete"}}'"""
 
 
-def test_a_failed_upgrade_to_data_delete_does_not_permit_erasing_the_volumes(helm):
-    with pytest.raises(SubstrateError, match="its volumes would be erased"):
-        uninstall(helm, "Retain", DELETING)
+def test_a_release_that_cannot_be_changed_to_keep_its_volumes_is_not_uninstalled(helm):
+    with pytest.raises(SubstrateError, match="could not change the release to keep its volumes"):
+        uninstall(helm, "Retain", f"{DELETING}; else exit 1")
 
-    assert "uninstall" not in (helm / "arguments").read_text()
+    assert (helm / "arguments").read_text().startswith("upgrade eu")
 
 
 @pytest.mark.parametrize(
     ("recorded", "response"),
     [
         ("Delete", DELETING),
+        ("Retain", DELETING),
         ("Retain", DELETING.replace('"Delete"', '"Retain"')),
         ("Retain", "echo null"),
         ("Retain", "echo 'Error: release: not found' >&2; exit 1"),
@@ -169,7 +174,7 @@ async def test_a_destroy_erases_a_node_only_with_consent(tmp_path, monkeypatch, 
 
 async def test_a_run_that_checks_a_resource_is_no_destroy(monkeypatch):
     monkeypatch.setattr(operation._Run, "is_destroying", False)
-    with operation.as_update():
+    with operation.announced(operation.Operation.UPDATE):
         operation.start_run()
     assert not operation.is_destroying()
     operation.start_run()

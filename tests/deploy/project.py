@@ -109,9 +109,9 @@ class Project:
         return Terminal(self.directory, {**self.environment(extra), "STACK": STACK}, examples)
 
     def pulumi(
-        self, *arguments: str, expect: int = 0, extra: Mapping[str, str] | None = None
+        self, *arguments: str, expect: int | None = 0, extra: Mapping[str, str] | None = None
     ) -> Answer:
-        """Type `pulumi …` in `infra/`, as the manual says."""
+        """Type `pulumi …` in `infra/`, as the manual says. `expect=None` accepts any exit code."""
         if self._shell is None:
             evaluated = f'eval "$({shlex.join(self.command("env"))})" && env -0'
             answer = _run(["bash", "-c", evaluated], self.directory, self.environment())
@@ -121,7 +121,7 @@ class Project:
         pulumi = shutil.which("pulumi", path=self._shell["PATH"])
         assert pulumi is not None
         answer = _run([pulumi, *arguments], self.infra, {**self._shell, **(extra or {})})
-        assert answer.code == expect, answer.all
+        assert expect in (None, answer.code), answer.all
         return answer
 
     def regions(self) -> dict[str, dict[str, Any]]:

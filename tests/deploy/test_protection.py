@@ -1,7 +1,7 @@
 """Pulumi's options keep a region's contents, and nothing is erased without consent in that run."""
 
 import json
-import re
+import shutil
 
 import pytest
 
@@ -119,48 +119,54 @@ def test_retained_contents_leave_the_stack_and_stay_on_the_servers(project):
 
 
 @pytest.mark.slow
-def test_an_update_with_a_target_is_not_taken_for_a_destroy(project):
+def test_an_update_with_a_target_removes_no_region(project):
     root, _ = _deploy(project)
     project.declare({"regions": [region("us")]})
 
     node = _urn(project, "Node::eu-eu-1")
-    refused = project.pulumi(*_UP, "--target", node, "--target-dependents", expect=1)
+    project.pulumi(*_UP, "--target", node, "--target-dependents")
+    project.pulumi(*_UP, "--target", "**::eu*", expect=None)
 
-    assert "Cannot apply this change to region eu" in refused.all
     assert _buckets(root) == {"photos"}
 
 
 @pytest.mark.slow
-def test_a_program_that_loses_its_deployment_loses_no_data_and_no_key(project):
+def test_an_update_refuses_a_program_that_has_lost_its_deployment(project):
+    root, _ = _deploy(project, data="delete")
+    (project.infra / "__main__.py").write_text("")
+    before = {each["urn"] for each in _resources(project)}
+
+    for _ in range(2):
+        assert "no longer declares the deployment" in project.pulumi(*_UP, expect=1).all
+
+    assert {each["urn"] for each in _resources(project)} == before
+    assert _buckets(root) == {"photos"}
+    project.pulumi(*_UP, extra={"RUCKET_LOST_REGIONS": "eu"})
+    assert not project.processes()
+
+
+@pytest.mark.slow
+def test_a_destroy_without_consent_loses_no_data_and_no_key(project):
     eu = region("eu", buckets=[_PHOTOS], users=[{"name": "ann"}, {"name": "app", "iam": True}])
     project.declare({"data": "delete", "encryption": {}, "regions": [eu]})
     project.run("up")
     before = project.regions()["eu"]
-    root, directory = s3_client(before), project.node_directory("eu", "eu-1")
+    root, destroy = s3_client(before), ("destroy", "--yes", "--skip-preview")
     root.put_object(Bucket="photos", Key="a", Body=b"kept", ServerSideEncryption="AES256")
-    program = (project.infra / "__main__.py").read_text()
-    (project.infra / "__main__.py").write_text("")
 
-    assert "Cannot apply this change" in project.run("up", expect=1, extra=_NO_CONSENT).err
-    # The state is then the only record of the master key.
-    (directory / "master-keys.json").unlink()
-    settings = (directory / "rucket.toml").read_text()
-    (directory / "rucket.toml").write_text(re.sub(r"(?m)^master_key = .*$", "", settings))
-    text = project.pulumi(*_UP, expect=1, extra=_NO_CONSENT).all
+    text = project.pulumi(*destroy, "--run-program", extra=_NO_CONSENT).all
 
     assert "Kept the data of node eu-1" in text
-    assert "the keys stay in the stack's state" in text
-    (project.infra / "__main__.py").write_text(program)
     project.run("up", extra=_NO_CONSENT)
     assert project.regions()["eu"] == before
     assert root.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
 
-    (project.infra / "__main__.py").write_text("")
-    project.pulumi(*_UP, extra=_NO_CONSENT)
-    (project.infra / "__main__.py").write_text(program)
-    project.run("up", extra=_NO_CONSENT)
-    assert project.regions()["eu"] == before
-    assert root.get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+    # The state is then the only record of the master key.
+    project.kill_node("eu", "eu-1")
+    shutil.rmtree(project.node_directory("eu", "eu-1"))
+    text = project.pulumi(*destroy, expect=1, extra=_NO_CONSENT).all
+    assert "the keys stay in the stack's state" in text
+    project.run("down", extra=_NO_CONSENT)
 
 
 @pytest.mark.slow

@@ -24,7 +24,12 @@ from rucket_platform.components.host_region import (
     create_check,
     create_shared_secrets,
 )
-from rucket_platform.components.identity import declare_identity, qualified_stack, stable_name
+from rucket_platform.components.identity import (
+    declare_identity,
+    qualified_stack,
+    stable_name,
+    stack_root,
+)
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
 from rucket_platform.components.kubernetes_region import (
@@ -46,6 +51,8 @@ from rucket_platform.provider.resources import (
     CertificatesArgs,
     ChangeCheck,
     ChangeCheckArgs,
+    DeletionGuard,
+    DeletionGuardArgs,
     Endpoint,
     EndpointArgs,
     MasterKeys,
@@ -155,7 +162,13 @@ class Deployment(pulumi.ComponentResource):
             list(self._guarded),
         )
         self.monitoring, services = create_monitoring(monitored, self._child_options())
-        self._guard_master_keys([*self._guarded, *services, *endpoints])
+        last = [*self._guarded, *services, *endpoints, self._removals, *self._region_components]
+        last += self._guard_master_keys(last)
+        DeletionGuard(
+            stable_name(name, "deletion-guard"),
+            DeletionGuardArgs(layouts),
+            pulumi.ResourceOptions(parent=self, depends_on=last, deleted_with=stack_root()),
+        )
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
 
@@ -268,12 +281,12 @@ class Deployment(pulumi.ComponentResource):
         self._guarded.append(resource)
         return DeliveredKeys(declared, resource)
 
-    def _guard_master_keys(self, last: Sequence[pulumi.Resource]) -> None:
+    def _guard_master_keys(self, last: Sequence[pulumi.Resource]) -> list[MasterKeys]:
         """Declare the resource that a destroy deletes first, which refuses if keys are unsaved."""
         declared = self._args.topology
         backups = sorted(filter(None, map(_outside_backup, declared.regions)))
         if self._keys is None or declared.data is not DataRemoval.DELETE or not backups:
-            return
+            return []
         assert declared.encryption is not None
         digests = self._keys.resource.keys.apply(
             lambda keys: [key_digest(key["master_key"]) for key in keys]
@@ -286,10 +299,8 @@ class Deployment(pulumi.ComponentResource):
             stack=pulumi.get_stack(),
             data=declared.data.value,
         )
-        options = pulumi.ResourceOptions(
-            parent=self, depends_on=[*last, self._removals, *self._region_components]
-        )
-        MasterKeys(f"{self._name}-key-guard", args, options)
+        options = pulumi.ResourceOptions(parent=self, depends_on=list(last))
+        return [MasterKeys(f"{self._name}-key-guard", args, options)]
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
         declared = self._args.topology

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pulumi
+from pulumi.resource import DependencyResource
 
 from rucket_platform.provider.resources import Identity, IdentityArgs
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
@@ -20,6 +21,12 @@ def stable_name(deployment: str, role: str) -> str:
 def qualified_stack() -> str:
     """Return the running stack in the form `ORGANIZATION/PROJECT/STACK`."""
     return f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
+
+
+def stack_root() -> pulumi.Resource:
+    """Return the stack's root resource, even if a program in another language has declared it."""
+    project, stack = pulumi.get_project(), pulumi.get_stack()
+    return DependencyResource(f"urn:pulumi:{stack}::{project}::{_ROOT_TYPE}::{project}-{stack}")
 
 
 def declare_identity(

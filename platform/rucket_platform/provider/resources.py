@@ -240,6 +240,17 @@ class Removals(_Resource[RemovalsArgs]):
 
 
 @dataclass(frozen=True, slots=True)
+class DeletionGuardArgs:
+    """The inputs of a `DeletionGuard`. See `provider/guards/deletion_guard.py`."""
+
+    layouts: list[dict[str, Any]]
+
+
+class DeletionGuard(_Resource[DeletionGuardArgs]):
+    """Stops an update whose program has lost its deployment."""
+
+
+@dataclass(frozen=True, slots=True)
 class HostCheckArgs:
     """The inputs of a `HostCheck`. See `provider/hosts/host_check.py`."""
 

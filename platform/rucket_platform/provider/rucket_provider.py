@@ -37,12 +37,13 @@ from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider import erasure
 from rucket_platform.provider.contents.copy_key import CopySecretKind
-from rucket_platform.provider.engine.operation import note_declaration
+from rucket_platform.provider.engine.operation import note_update
 from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
     layouts_of,
 )
 from rucket_platform.provider.guards.data_guard import DataGuard
+from rucket_platform.provider.guards.deletion_guard import DeletionGuardKind
 from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.guards.key_backup import KeyBackupKind
 from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_encryption_field
@@ -137,11 +138,6 @@ class RucketProvider(Provider):
         del request
         return GetSchemaResponse(schema(self._kinds.values()))
 
-    async def check_config(self, request: CheckRequest) -> CheckResponse:
-        """Note the update, which may check no other resource if it has targets."""
-        note_declaration()
-        return await super().check_config(request)
-
     async def configure(self, request: ConfigureRequest) -> ConfigureResponse:
         """Report the capabilities. The provider has no settings."""
         del request
@@ -150,7 +146,7 @@ class RucketProvider(Provider):
     async def check(self, request: CheckRequest) -> CheckResponse:
         """Validate inputs."""
         self._declared.add(request.urn)
-        note_declaration()
+        note_update()
         kind = self._kind(request.type)
         inputs = from_engine(request.new_inputs) | dict(kind.desired)
         errors = (
@@ -383,6 +379,7 @@ def _kinds(substrate: Substrate, guard: DataGuard, planner: Planner) -> tuple[Re
         HostNodeKind(HostNodes(restarts), guard.may_start_empty),
         IdentityKind(),
         ChangeCheckKind(planner),
+        DeletionGuardKind(guard, lambda: planner.is_checked),
         RestorePauseKind(),
         CatchUpKind(releases),
         ContentsKind(planner),

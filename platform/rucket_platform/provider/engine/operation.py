@@ -1,8 +1,9 @@
 """Finds out whether the engine is updating the stack or only removing its resources.
 
 The provider protocol sends the same `Delete` request in both cases. However, an update checks what
-the program declares before it deletes anything, and a destroy checks nothing. Only an update whose
-program has lost its whole deployment looks like a destroy, so `rucketctl` names its operation.
+the program declares before it deletes anything, and a destroy checks nothing. If the program has
+lost its whole deployment, `DeletionGuard` recognizes the update. A state from an earlier release or
+from a failed first `up` lacks that resource, so `rucketctl` also names its operation.
 """
 
 from __future__ import annotations
@@ -44,8 +45,8 @@ def announced(operation: Operation) -> Iterator[None]:
         del os.environ[_OPERATION]
 
 
-def note_declaration() -> None:
-    """Record that the engine has checked something that the program declares."""
+def note_update() -> None:
+    """Record that the engine has done something that a destroy never does."""
     _Run.is_destroying = False
 
 

@@ -367,7 +367,7 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
     )
     here += ("Deployment", "ChangeCheck", "Identity", "KeyBackup")
     here += ("Contents", "Routing", "CopySecret", "Canary", "CanaryPod")
-    here += ("MasterKeys", "RestorePause", "CatchUp", "Removals")
+    here += ("MasterKeys", "RestorePause", "CatchUp", "Removals", "DeletionGuard")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
     names = sorted(("HelmRelease", *here, *on_hosts))
     assert sorted(resources) == [f"rucket:platform:{name}" for name in names]

@@ -95,7 +95,7 @@ def test_a_run_that_leaves_the_contents_out_removes_nothing(project):
 
     assert refusal in project.pulumi(*_UP, "--exclude", urn, expect=1).all
     assert refusal in project.pulumi(*_UP, expect=1, extra={"PULUMI_OPTION_EXCLUDE": urn}).all
-    project.pulumi(*_UP, "--target", _urn(project, "Node::eu-eu-1"), expect=1)
+    project.pulumi(*_UP, "--target", _urn(project, "Node::eu-eu-1"))
     _set_option(project, "ignore_changes=['items']")
     assert refusal in project.pulumi(*_UP, expect=1).all
     project.pulumi("state", "delete", "--yes", "--target-dependents", urn)

@@ -143,7 +143,9 @@ class MemoryWorld(logging.Handler):
             thing = self._stores[region].setdefault(entry.thing, Thing())
             thing.settings |= {*entry.settings}
             if entry.kind in USERS:
-                known = self._saved_keys.get(region, {}).get(entry.name, ())
+                # A region that has just joined reads the keys that its peers have saved.
+                saved = (self._saved_keys.get(it, {}) for it in (region, *sorted(self._joined)))
+                known = next((it[entry.name] for it in saved if entry.name in it), ())
                 keys = [key for key in known if key in thing.key_ids]
                 while len(keys) > entry.key_count:
                     thing.key_ids.remove(keys.pop(0))

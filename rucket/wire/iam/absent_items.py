@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.service.geo.requests.setting_changes import is_retried_deletion
 from rucket.service.repeated_requests import record_repetitions
 from rucket.state.grants.setting_conflicts import NO_CONFLICT, find_setting_conflict
 from rucket.state.regions.setting_requests import Setting
@@ -37,9 +38,12 @@ def authorize_resolution(
 async def resolve_by_removal(
     call: Call, holder: Subject, removal: EntityWrite, documents: Iterable[bytes]
 ) -> bool:
-    """Ends the conflict of an absent item. Returns False if the item has no conflict."""
-    if not authorize_resolution(call, holder, removal, documents):
-        return False
-    call.stop_if_dry_run()
-    await record_repetitions(call.context, removal)
-    return True
+    """Ends the conflict of an absent item. Returns False if the item has no conflict.
+
+    A retry succeeds later, so it must also hold against a region that has added the item again.
+    """
+    has_conflict = authorize_resolution(call, holder, removal, documents)
+    if has_conflict or is_retried_deletion():
+        call.stop_if_dry_run()
+        await record_repetitions(call.context, removal)
+    return has_conflict

@@ -51,6 +51,15 @@ def test_a_wrong_clock_fails_only_the_requests_whose_object_is_in_transit(seed):
     check(run_seed(seed))
 
 
+def test_the_retry_of_a_removal_overrides_a_grant_that_it_has_not_seen():
+    check(run_seed(20116))
+
+
+@pytest.mark.slow
+def test_a_refused_first_key_is_no_repetition():
+    check(run_seed(20207))
+
+
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second

@@ -41,7 +41,7 @@ from rucket.service.geo.sending.reachability import ask_reachable
 from rucket.service.region_support import regions_behind
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from rucket.model.messages.confirmation_messages import NamedRequest
     from rucket.service.context import ServiceContext
@@ -242,10 +242,7 @@ class RequestConfirmation:
                 restored += await call
             except OperatingError as error:
                 failures[name] = error
-        is_retry = deletion is not None and (
-            any(it.deletion == deletion for each in earlier.values() for it in each.values())
-            or context.index.read(partial(has_receipt, deletion=deletion, now_ms=self._now_ms()))
-        )
+        is_retry = self._is_retry(earlier.values())
         with suppress(OperatingError):  # The stream deletes the notes that remain.
             await self._settle(earlier, failures)
         if restored and deletion is not None:
@@ -253,6 +250,19 @@ class RequestConfirmation:
         if failures:
             raise unconfirmed(failures, _IN_FORCE_HERE.format(context.settings.region))
         return is_retry
+
+    def is_retry(self) -> bool:
+        """Returns whether the request repeats a deletion whose client has not seen a success."""
+        return self._is_retry(self._stored(name, None) for name in self._names)
+
+    def _is_retry(self, earlier: Iterable[Changes]) -> bool:
+        if (deletion := self._deletion) is None:
+            return False
+        return any(
+            it.deletion == deletion for each in earlier for it in each.values()
+        ) or self._context.index.read(
+            partial(has_receipt, deletion=deletion, now_ms=self._now_ms())
+        )
 
     def _now_ms(self) -> int:
         return self._context.clock.wall_ms()

@@ -74,6 +74,11 @@ async def begin_change(item: Item) -> None:
         await request.confirmation.admit(Effect(Kind.CHANGE, frozenset({item})))
 
 
+def is_retried_deletion() -> bool:
+    """Returns whether the current request succeeds even if it does not find what it deletes."""
+    return (request := _current_request()) is not None and request.confirmation.is_retry()
+
+
 def note_unchanged(item: str) -> None:
     """Reports that the current request has found an item in the requested state."""
     if (request := _current_request()) is not None:

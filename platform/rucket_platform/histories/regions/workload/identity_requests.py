@@ -70,7 +70,9 @@ class Identity:
         Args:
             is_further: Whether the user has a key already. The first key is a grant.
         """
-        call = Call(Kind.SET, "CreateAccessKey", region, user, EXISTENCE, ON, parent=user)
+        # The key has no ID yet. Under its user's name, the call would repeat the user's creation.
+        subject = f"new key of {user}"
+        call = Call(Kind.SET, "CreateAccessKey", region, subject, EXISTENCE, ON, parent=user)
         call.effect = Effect.CREATION if is_further else Effect.ORDINARY
         response = await self.client.send(call, iam(call.action, {"UserName": user}))
         if not call.is_done:

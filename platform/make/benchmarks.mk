@@ -16,10 +16,6 @@ bench-disks: .venv/installed ## Compare machines with several disks with MinIO: 
 bench-sdk: .venv/installed ## Compare boto3's multipart transfers over TLS with MinIO: make bench-sdk ARGS="--minio FILE"
 	@.venv/bin/python -m loadtests.bench.sdk $(ARGS)
 
-.PHONY: bench-engines
-bench-engines: .venv/installed ## Compare SQLite with LMDB on the rows of the metadata index
-	@.venv/bin/python -m tests.benchmarks.engines $(ARGS)
-
 .PHONY: bench-requests
 bench-requests: .venv/installed ## Measure CPU time per request in gateway and node processes, without HTTP: make bench-requests ARGS="--only LIST --profile"
 	@.venv/bin/python -m tests.benchmarks.request_path $(ARGS)
@@ -47,10 +43,6 @@ uploads-gate: .venv/installed ## Fail if boto3's uploads over TLS call many more
 .PHONY: bench-comparison
 bench-comparison: .venv/installed ## Count the false and the missed alarms of `rucketctl load alternate`: ARGS="--trials 5"
 	@.venv/bin/python -m tests.benchmarks.comparison_trials $(ARGS)
-
-.PHONY: bench-blobs
-bench-blobs: .venv/installed ## Measure durable blob writes per second, as files and in segments
-	@.venv/bin/python -m tests.benchmarks.blob_writes $(ARGS)
 
 .PHONY: bench-objects
 bench-objects: .venv/installed ## Measure one node's store with millions of small objects: make bench-objects ARGS="--objects 10000000"

@@ -9,12 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from rucket.model.errors import StorageFullError
 from rucket.ports.asgi import Receive, Scope, Send
-from rucket.ports.blobs import BlobWriter
 from tests.benchmarks import (
-    blob_writes,
-    engines,
     identity,
     region_comparison,
     request_path,
@@ -24,16 +20,6 @@ from tests.benchmarks.small_objects import SmallObjects
 from tests.support.paths import REPOSITORY
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.mark.parametrize("name", engines.ENGINES)
-def test_engines_carry_the_same_rows(name: str, tmp_path: Path) -> None:
-    """Every engine takes the rows, gives them back here and in another process, and keeps them."""
-    figures = engines.measure(name, tmp_path, SmallObjects(400), seconds=0.05)
-
-    assert figures.commands_of_engine_alone > figures.commands > 0
-    assert min(figures.reads, figures.scanned_rows, figures.reads_elsewhere) > 0
-    assert ("refused" in figures.long_keys) == name.startswith("lmdb")
 
 
 @pytest.mark.parametrize("is_ordered", [False, True])
@@ -80,28 +66,6 @@ def test_no_figure_comes_of_a_wrong_answer(status: int, *, more: bool) -> None:
         asyncio.run(request_path.Client(application).request("GET", "/b"))
 
 
-@pytest.mark.parametrize("way", blob_writes.WAYS)
-def test_every_way_of_writing_blobs_has_figures(way: str, tmp_path: Path) -> None:
-    """Two processes write, and leave nothing behind."""
-    figures = blob_writes.measure(
-        tmp_path, way, 20_000, process_count=2, thread_count=2, seconds=0.2
-    )
-
-    assert min(figures.blobs_per_s, figures.cpu_us, figures.p50_ms, figures.p99_ms) > 0
-    assert list(tmp_path.iterdir()) == []
-
-
-def test_no_figure_comes_of_a_write_that_fails() -> None:
-    """Whichever thread it fails in."""
-
-    def create(size_bytes: int) -> BlobWriter:
-        del size_bytes
-        raise StorageFullError("injected")
-
-    with pytest.raises(StorageFullError):
-        blob_writes.write_for(create, 10, thread_count=2, seconds=0.2)
-
-
 def test_the_identity_benchmark_measures_requests_decisions_and_pages(tmp_path: Path) -> None:
     figures = asyncio.run(identity.measure(tmp_path, 20, 10, round_count=1, request_count=2))
 
@@ -124,8 +88,6 @@ def test_comparing_equal_regions_needs_few_bytes_and_constant_memory(tmp_path_fa
 @pytest.mark.parametrize(
     "command",
     [
-        "blob_writes --rounds 1 --seconds 0.05 --processes 1 --threads 1",
-        "engines --engines sqlite --objects 200 --seconds 0.05",
         "growth --objects 50 --rounds 1 --operations --only scrub",
         "refill --objects 300",
         "region_comparison 100",

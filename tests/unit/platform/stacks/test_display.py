@@ -151,6 +151,6 @@ def test_only_the_internal_guards_are_hidden():
     tokens = [token for token, each in schema["resources"].items() if not each.get("isComponent")]
     hidden = {token for token in tokens if _preview_update(token)[0] == 0}
 
-    internal = ("CatchUp", "ChangeCheck", "Identity", "KeyBackup", "Removals")
+    internal = ("CatchUp", "ChangeCheck", "DeletionGuard", "Identity", "KeyBackup", "Removals")
     internal += ("Contents", "Routing")  # These show their items instead.
     assert hidden == {f"rucket:platform:{name}" for name in internal}

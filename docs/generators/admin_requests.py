@@ -201,8 +201,10 @@ SECTIONS: Final[dict[str, list[Route]]] = {
         (
             "GET /_admin/v1/problems",
             (
-                "Returns the `state` of the region, the current `problems` with their runbooks, "
-                "and the `unchecked_nodes`, which have not reported their status recently."
+                "Returns the `state` of the region, the current "
+                "[`problems` and `notices`](../guides/monitoring.md#problems-and-notices) with "
+                "their runbooks, and the `unchecked_nodes`, which have not reported their status "
+                "recently. A symptom follows its cause, and has that problem's summary as `cause`."
             ),
             None,
         ),
@@ -360,7 +362,8 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "GET /_admin/v1/jobs",
             (
                 "Returns the [background jobs](../guides/jobs.md) of all `nodes`, and "
-                "the jobs that are `paused`. This route also works without a quorum."
+                "the jobs that are `paused`. Each job has its `last_cycle` with a `result`, and "
+                "its `next_cycle_ms`. This route also works without a quorum."
             ),
             None,
         ),

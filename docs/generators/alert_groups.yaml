@@ -1,6 +1,6 @@
 # The Prometheus group of each alert, and its messages where they differ from the built-in messages,
 # usually to name the region. Conditions, delays and severities come from rucket/observe/problems/problem_rules.py.
-# Only the alerts about scrape targets and the canary are defined here, because no node can evaluate them.
+# Only the alerts that have no rule are defined here, such as those about scrape targets and the canary.
 
 rucket-servers:
   RucketRegionDown:
@@ -29,11 +29,19 @@ rucket-servers:
       - If the StatefulSet was scaled to zero, restore its previous number of replicas.
       - If you removed the region on purpose, silence this alert for one day.
   RucketNodeDown:
-    expr: up{job="rucket"} == 0
+    expr: |
+      up{job="rucket"} == 0
+        unless on (region, node) label_replace(rucket_cluster_node_in_maintenance == 1, "node", "$1", "exported_node", "(.*)")
     for: 2m
     severity: warning
     summary: Node {{ $labels.node }} of region {{ $labels.region }} is down
     description: Prometheus cannot scrape {{ $labels.instance }}.
+  RucketSettingsDiffer:
+    expr: rucket_settings_not_in_force > 0
+    for: 10m
+    severity: warning
+    summary: Node {{ $labels.node }} of region {{ $labels.region }} has settings that are not in force
+    description: Run `rucket admin problems` to see the settings. A node with a wrong value can stop serving.
   RucketProcessMissing:
     summary: The {{ $labels.role }} process on node {{ $labels.node }} in region {{ $labels.region }} is not running
     description: The process keeps exiting or does not start. Check the server log for the cause.
@@ -70,6 +78,8 @@ rucket-devices:
   RucketMasterKeyMissing:
     summary: Node {{ $labels.node }} lacks a master key
     description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
+  RucketJobPaused:
+    summary: Job {{ $labels.exported_job }} in region {{ $labels.region }} is paused
   RucketJobHeld:
     summary: Job {{ $labels.exported_job }} on node {{ $labels.node }} in region {{ $labels.region }} is leaving work undone ({{ $labels.reason }})
   RucketLifecycleWaiting:
@@ -120,7 +130,7 @@ rucket-cluster:
     steps:
       - If the node's pod is Pending, read its events with `kubectl describe pod`, and fix the cause.
       - If the pod was removed with `kubectl scale`, scale the StatefulSet back up. Then lower `replicaCount` with Helm, which drains the node.
-      - If the node's volume is lost and you no longer need the pod, run `rucket cluster remove-node NODE --force`.
+      - If the node's volume is lost and you no longer need the pod, see `rucket cluster remove-node --help`.
   RucketNodeNotReady:
     summary: Node {{ $labels.node }} of region {{ $labels.region }} is not ready
     description: The node is missing metadata that its peers have, so it returns status 503.
@@ -149,6 +159,14 @@ rucket-replication:
   RucketRegionBehind:
     summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
     description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
+  RucketRegionUnreachable:
+    summary: Region {{ $labels.exported_region }} is unreachable from region {{ $labels.region }}
+  RucketRegionRefusesChanges:
+    summary: Region {{ $labels.exported_region }} refuses replication from region {{ $labels.region }}
+  RucketRegionCatchingUp:
+    summary: Region {{ $labels.region }} does not serve clients yet
+  RucketSettingsConflict:
+    summary: Region {{ $labels.region }} has settings that were changed in two regions at once
   RucketRegionBlocksChanges:
     summary: Region {{ $labels.exported_region }} does not confirm the changes of region {{ $labels.region }}
   RucketOutageFillsDevice:
@@ -222,6 +240,8 @@ rucket-imports:
   RucketImportBlocksBucket:
     summary: An import blocks writes to bucket {{ $labels.bucket }} in region {{ $labels.region }}
 rucket-backups:
+  RucketBackupFailing:
+    summary: The scheduled backup of region {{ $labels.region }} is failing
   RucketBackupOverdue:
     summary: Backup of region {{ $labels.region }} is overdue
     description: '{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader''s log gives the reason.'

@@ -14,6 +14,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
+from rucket.model.stack_names import NO_STACK, StackNames
 from rucket.observe.metrics.metric_directory import DIRECTORY
 from rucket.observe.metrics.metric_memory import process_metrics
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
@@ -106,10 +107,22 @@ class ClusterMonitoring(Monitoring):
         members: the peer nodes, or None on a standalone server.
     """
 
-    def __init__(self, node: str, files: MonitoringFiles, members: Members | None) -> None:
+    def __init__(
+        self,
+        node: str,
+        files: MonitoringFiles,
+        members: Members | None,
+        names: StackNames = NO_STACK,
+    ) -> None:
+        self._names = names
         self._node = node
         self._files = files
         self._members = members
+
+    @property
+    @override
+    def names(self) -> StackNames:
+        return self._names
 
     @override
     def nodes(self) -> Sequence[str]:

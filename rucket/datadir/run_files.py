@@ -18,6 +18,7 @@ from rucket.model.algorithms.health import Health
 from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import DeviceError, StorageFullError
 from rucket.model.records import UNDECODABLE
+from rucket.observe.metrics.metric_directory import DIRECTORY
 from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
 from rucket.runtime.activity import ACTIVITY
@@ -109,6 +110,12 @@ class RunFile[T]:
 def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
     """Returns the file that holds this node's status report, including its repair backlog."""
     return RunFile(directory.repair_work, NodeReport, NodeReport(), directory.disk)
+
+
+def bucket_savings_file(directory: DataDirectory) -> RunFile[dict[int, int]]:
+    """Returns the file that holds the bytes that compression saves, by bucket ID."""
+    path = posixpath.join(directory.root, DIRECTORY, "bucket-savings.json")
+    return RunFile(path, dict[int, int], {}, directory.disk)
 
 
 def absent_replicas_file(directory: DataDirectory) -> RunFile[dict[str, int]]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.runner import Cycles, Job, StepResult
 from rucket.model.errors import OperatingError
-from rucket.ports.jobs import JobName
+from rucket.ports.jobs import JobCycle, JobName
 
 if TYPE_CHECKING:
     from rucket.observe.metrics.job_metrics import BackupMetrics
@@ -54,6 +54,7 @@ class BackupSchedule:
         self._observer = observer
         self._interval_s = interval_s
         self._last_backup_s = -math.inf
+        self._newest_ms: int | None = None
         self._is_forced = False
         self._failure: OperatingError | None = None
         self._failure_count = 0
@@ -70,7 +71,15 @@ class BackupSchedule:
             retry_s=retry_s,
             corruption_retry_s=retry_s,
             run_now=self.run_now,
+            cycles=self._cycles,
         )
+
+    def _cycles(self) -> Cycles:
+        if self._newest_ms is None:
+            return Cycles()
+        due_ms = self._newest_ms + round(self._interval_s * _MS_PER_S)
+        is_due = self._is_forced or due_ms <= self._clock.wall_ms()
+        return Cycles(JobCycle(self._newest_ms, "backup complete"), None if is_due else due_ms)
 
     def run_now(self) -> None:
         """Forces the next step to create a backup, even if none is due."""
@@ -85,7 +94,7 @@ class BackupSchedule:
         """
         self._raise_during_backoff()
         try:
-            newest_ms = await self._backups.newest_ms()
+            newest_ms = self._newest_ms = await self._backups.newest_ms()
             if newest_ms is not None and not self._is_forced:
                 # A backup dated in the future came from a wrong clock. Use this node's last backup
                 # instead.

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.handled_errors import release_frames
 from rucket.model.jobs.holds import HeldError, Hold, HoldReason
-from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
+from rucket.ports.jobs import HoldStatus, JobCycle, JobName, JobState, JobStatus
 from rucket.ports.tasks import next_change_poll
 from rucket.state.job_controls import JobControls, read_job_controls
 
@@ -82,6 +82,13 @@ class StepResult(NamedTuple):
     may_yield: bool = True
     is_working: bool = False
     slack_s: float = 0.0
+
+
+class Cycles(NamedTuple):
+    """The last and the next cycle of a job whose steps are only parts of a cycle, or polls."""
+
+    last: JobCycle | None = None
+    next_ms: int | None = None
 
 
 type Step = Callable[[], Awaitable[StepResult]]
@@ -150,6 +157,8 @@ class Job:
             job.
         holds: Returns the work that the job is leaving undone. A step that ends with a hold does
             not count as a success. A hold with the reason `FAILING` makes the step a failure.
+        is_periodic: Whether each step is a complete cycle, and the pause after it is the schedule.
+        cycles: Reports the cycles of a scheduled job that is not periodic in that sense.
     """
 
     name: JobName
@@ -167,6 +176,8 @@ class Job:
     stand_by: Callable[[], None] = lambda: None
     run_now: Callable[[], None] = lambda: None
     holds: Callable[[], Iterable[Hold]] = tuple
+    is_periodic: bool = False
+    cycles: Callable[[], Cycles] | None = None
 
     @property
     def title(self) -> str:
@@ -232,6 +243,8 @@ class _JobRun:
         self.last_error = ""
         self.last_error_ms: int | None = None
         self.next_run_ms: int | None = None
+        self.last_cycle: JobCycle | None = None
+        self.cycle_count = 0  # The work that was done since the last pause.
         self.stopped_by: Hold | None = None  # The hold or error that ended the last step.
         self.holds: dict[tuple[HoldReason, str], HoldStatus] = {}
 
@@ -260,8 +273,27 @@ class _JobRun:
         if self.wakeup is not None:
             self.wakeup.set_result(None)
 
+    def count_work(self, result: StepResult, now_ms: int) -> None:
+        """Records a step. A run of steps without a pause is a cycle, unless it was only a poll."""
+        self.done_count += result.done_count
+        self.cycle_count += result.done_count
+        if result.pause_s and not result.is_working:
+            if self.cycle_count or (self.job.is_periodic and not [*self.job.holds()]):
+                done = f"{self.cycle_count:,} {self.job.unit or 'items'}"
+                self.last_cycle = JobCycle(now_ms, done if self.cycle_count else "nothing to do")
+            self.cycle_count = 0
+
     def status(self) -> JobStatus:
         """Returns the status that operators see."""
+        last_cycle, next_cycle_ms = self.last_cycle, None
+        success_ms, run_ms = self.last_success_ms, self.next_run_ms
+        if self.job.cycles is not None:
+            last_cycle, next_cycle_ms = self.job.cycles()
+            success_ms, run_ms = last_cycle.finished_ms if last_cycle else None, next_cycle_ms
+        elif self.job.is_periodic:
+            next_cycle_ms = run_ms
+        if self.state in (JobState.PAUSED, JobState.ELSEWHERE):
+            next_cycle_ms = None
         return JobStatus(
             self.job.name,
             self.state,
@@ -270,12 +302,15 @@ class _JobRun:
             self.done_count,
             self.job.unit,
             self.progress,
-            self.last_success_ms,
+            success_ms,
             self.last_error,
             self.last_error_ms,
-            self.next_run_ms,
+            run_ms,
             next((each.detail for each in self.holds.values() if each.reason not in _STATES), ""),
             tuple(self.holds.values()),
+            last_cycle,
+            next_cycle_ms,
+            is_scheduled=self.job.is_periodic or self.job.cycles is not None,
         )
 
 
@@ -398,7 +433,7 @@ class Runner:
 
     def _record_result(self, run: _JobRun, result: StepResult) -> None:
         run.retry_s, run.stopped_by = run.job.retry_s, None
-        run.done_count += result.done_count
+        run.count_work(result, self._ports.clock.wall_ms())
         run.progress = result.progress
         if result.pause_s:
             run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING
@@ -406,8 +441,11 @@ class Runner:
         if failures := [each.detail for each in holds if each.reason is HoldReason.FAILING]:
             self._record_failure(run, failures[0])
         elif not holds:
-            run.last_success_ms = self._ports.clock.wall_ms()
-            self._ports.observer.succeeded(run.job.name, run.last_success_ms)
+            run.last_success_ms = success_ms = self._ports.clock.wall_ms()
+            if run.job.cycles is not None:
+                last = run.job.cycles().last
+                success_ms = 0 if last is None else last.finished_ms
+            self._ports.observer.succeeded(run.job.name, success_ms)
 
     def _record_failure(self, run: _JobRun, error: str) -> None:
         run.state, run.last_error = JobState.FAILING, error

@@ -13,6 +13,8 @@ from rucket.ports.devices import DeviceView, DiskView  # noqa: TC001 -- for msgs
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.stack_names import StackNames
+
 _HOUR_S: Final = 60 * 60
 _DAY_S: Final = 24 * _HOUR_S
 
@@ -119,8 +121,8 @@ class Severity(enum.StrEnum):
     """The severity of a problem.
 
     Critical means that data or availability is already being lost. Warning means that it is at
-    risk. A notice needs no action. Nodes never send notices to each other, because release 0.7.0
-    cannot decode that value.
+    risk. A notice needs no action. Release 0.7.0 cannot decode that value, so
+    `NodeStatus.problems` never has it.
     """
 
     CRITICAL = "critical"
@@ -153,6 +155,7 @@ class Problem(msgspec.Struct, frozen=True):
         node: the node that the problem concerns, or empty if it concerns the whole region.
         since_ms: when the condition was first seen, or None if that is unknown.
         region: the other region that the problem concerns, if any.
+        job, hold: the background job that the problem concerns, and the reason of its hold.
         cause: the summary of the problem that explains this one. Empty unless it is a symptom.
     """
 
@@ -166,6 +169,8 @@ class Problem(msgspec.Struct, frozen=True):
     runbook: Runbook
     region: str = ""
     cause: str = ""
+    job: str = ""
+    hold: str = ""
 
 
 REACHED_LIMITS_MAX: Final = 100
@@ -228,6 +233,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     secret_ids: tuple[str, ...] = ()
     needs_other_secrets: bool = False
     reached_limits: tuple[ReachedLimit, ...] = ()
+    notices: tuple[Problem, ...] = ()
 
 
 class Monitoring(Protocol):
@@ -236,6 +242,11 @@ class Monitoring(Protocol):
     Methods that query a specific node are blocking calls with a timeout. They raise DeviceError if
     the node does not respond.
     """
+
+    @property
+    def names(self) -> StackNames:
+        """The names that a stack has given to this server and to the regions."""
+        ...
 
     def nodes(self) -> Sequence[str]:
         """Returns the names of all nodes, starting with this node. Does not block."""

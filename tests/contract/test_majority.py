@@ -11,7 +11,7 @@ def test_a_store_recovers_from_the_loss_of_its_majority(deployment, mode, tmp_pa
     if deployment.kind != "machine":
         metadata = DATABASE if mode == "database" else EMBEDDED
         commands = follow_runbooks(deployment.entry, metadata, "RucketLeaderMissing")
-        assert "cluster maintenance NODE --for 2h" not in commands
+        assert not any(each.startswith("cluster maintenance") for each in commands)
         assert (RECOVER in commands) == (metadata == EMBEDDED)
         deployment.require("admin", "job", "list")  # Held jobs may become a problem only later.
 

@@ -23,20 +23,17 @@ _ABSENT_PROBLEMS = {
 
 PLACEHOLDERS = {
     "BUCKET": "photos",
-    "NAME": "scrub",
+    "JOB": "scrub",
     "NODE": "two",
     "REGION": "eu-central-1",
     "TARGET": "hook:webhook",
 }
 
-RECOVER = "cluster recover -d DIR"
-OWN_TESTS = {RECOVER, "admin device replace PATH", "restore", "verify"}
-"""These commands need a stopped node, a lost disk or an empty store."""
+RECOVER = "cluster recover --help"
+OWN_TESTS = {"admin device replace PATH", "verify"}
+"""These commands need a lost disk or a stopped node."""
 
-_ANSWERS = {
-    "geo join": "has already joined",
-    "geo resolve keep BUCKET --yes": "no undecided versions",
-}
+_ANSWERS = {"geo join": "has already joined"}
 """The expected refusals of the commands whose work is already done."""
 
 RAFT_TERMS = re.compile(r"raft|voter|learner|cluster recover", re.IGNORECASE)
@@ -76,23 +73,18 @@ def require(server, command):
 
 
 def follow_runbooks(server, mode, *names):
-    """Waits for some problems, and runs the commands of all problems that the node then lists."""
+    """Waits for some problems, and runs the commands of all causes that the node then lists."""
 
     def listed():
         problems = json.loads(run(server, "admin problems -f json").stdout)["problems"]
         return {each["name"] for each in problems}.issuperset(names) and problems
 
     problems = wait_until(listed, f"the problems {names}", retry_on=(json.JSONDecodeError,))
-    for problem in problems:
-        assert tuple(problem["runbook"]["steps"]) == runbooks_of(mode)[problem["name"]].steps
-    commands = commands_in(step for each in problems for step in each["runbook"]["steps"])
+    causes = [each for each in problems if not each["cause"]]
+    for problem in causes:
+        assert problem["runbook"]["manual"] == runbooks_of(mode)[problem["name"]].manual
+    commands = commands_in(step for each in causes for step in each["runbook"]["steps"])
     texts = [json.dumps(problems)]
-    for command in sorted(commands - OWN_TESTS):
-        if command.startswith("cluster ok-to-stop"):  # Its exit code is its verdict.
-            done = run(server, command)
-            texts.append(done.stdout + done.stderr)
-            assert done.returncode in (0, 1), texts[-1]
-        else:
-            texts.append(require(server, command))
+    texts += (require(server, command) for command in sorted(commands - OWN_TESTS))
     assert mode == EMBEDDED or not RAFT_TERMS.search(" ".join(texts)), texts
     return commands

@@ -38,9 +38,10 @@ NameArgument = Annotated[
 
 @app.command("list")
 def list_jobs(common: CommonOptions) -> None:
-    """List the jobs on all nodes with their progress, last error and next run.
+    """List the jobs on all nodes with their last cycle, its result, and their next cycle.
 
-    Cluster-wide jobs are listed under the leader.
+    Cluster-wide jobs are listed under the leader. A job without a next cycle is in the middle of a
+    cycle, or runs whenever there is work.
     """
     _print(common.connect().request("GET", "jobs"), common.output)
 
@@ -85,10 +86,11 @@ def _print(response: dict[str, Any], output: Format) -> None:
     columns: dict[str, Column] = {
         "JOB": "title",
         "NODE": "node",
-        "STATE": "state",
+        "STATE": lambda each: "held" if _is_held(each) else each["state"],
         "DONE": _format_progress,
-        "LAST SUCCESS": lambda each: format_timestamp(each["last_success_ms"]),
-        "NEXT RUN": lambda each: format_timestamp(each["next_run_ms"]),
+        "LAST CYCLE": lambda each: format_timestamp(_last_cycle(each).get("finished_ms")),
+        "RESULT": lambda each: _last_cycle(each).get("result"),
+        "NEXT CYCLE": lambda each: format_timestamp(each.get("next_cycle_ms")),
         "LAST ERROR": "last_error",
     }
     print_table(sorted(rows, key=itemgetter("title", "node")), columns)
@@ -103,6 +105,14 @@ def _print(response: dict[str, Any], output: Format) -> None:
                 "version of Rucket",
                 err=True,
             )
+
+
+def _is_held(job: dict[str, Any]) -> bool:
+    return job["state"] == "waiting" and bool(job.get("holds"))
+
+
+def _last_cycle(job: dict[str, Any]) -> dict[str, Any]:
+    return job.get("last_cycle") or {}
 
 
 def _print_holds(jobs: list[dict[str, Any]]) -> None:

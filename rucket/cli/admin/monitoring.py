@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from typing import Annotated, Any, Final
 
 import typer
@@ -9,6 +11,7 @@ import typer
 from rucket.cli.admin.options import (
     Column,
     CommonOptions,
+    ConnectionOptions,
     Format,
     exit_if_json,
     format_timestamp,
@@ -22,6 +25,7 @@ from rucket.cli.output.tolerance_text import tolerance_fields
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2
+_REMOTE_COMMAND: Final = re.compile(r"`(rucket (?:admin|cluster|geo|import) [^`]+)(?<!--help)`")
 
 app = CommandApp()
 
@@ -37,7 +41,7 @@ def status(common: CommonOptions) -> None:
         {
             "region": overview["region"],
             "state": overview["state"],
-            "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
+            "problems": str(sum(not each.get("cause") for each in overview["problems"])),
             "lag": ", ".join(lags),
             "usable": _describe_usable(overview.get("usable"), is_one_machine=bool(disks)),
             "compression": _describe_compression(overview.get("compression_saved_bytes", 0)),
@@ -111,35 +115,45 @@ def _describe_usable(usable: dict[str, Any] | None, *, is_one_machine: bool) -> 
 def problems(common: CommonOptions) -> None:
     """List the current problems of all nodes, each with the steps that fix it.
 
-    The exit code is 0 if all nodes were checked and are healthy, and 1 otherwise. A problem is
-    shown as pending until it has lasted long enough to be confirmed.
+    Each cause comes before its symptoms. Notices follow, and need no action. The exit code is 0 if
+    all nodes were checked and there is no problem, and 1 otherwise. A node that is down for
+    maintenance is no problem.
     """
     response = common.connect().request("GET", "problems")
+    state, unchecked = response["state"], response["unchecked_nodes"]
+    is_fine = state in ("healthy", "maintenance") and not unchecked and not response["problems"]
     if common.output is Format.JSON:
         print_json(response)
     else:
-        for problem in response["problems"]:
-            _print_problem(problem)
-        if response["unchecked_nodes"]:
-            typer.echo(f"These nodes were not checked: {', '.join(response['unchecked_nodes'])}")
-        elif not response["problems"] and response["state"] == "healthy":
+        _print_problems([*response["problems"], *response.get("notices", ())], common)
+        if unchecked:
+            typer.echo(f"These nodes were not checked: {', '.join(unchecked)}")
+        elif is_fine:
             typer.echo("No problems were found.")
         elif not response["problems"]:
-            typer.echo(
-                f"The server's health state is {response['state']}. Run `rucket admin status` to "
-                "see the reason."
-            )
-    raise typer.Exit(int(response["state"] != "healthy" or bool(response["unchecked_nodes"])))
+            advice = f"The state is {state}. Run `rucket admin status` to see the reason."
+            typer.echo(_with_connection(advice, common))
+    raise typer.Exit(int(not is_fine))
 
 
-def _print_problem(problem: dict[str, Any]) -> None:
-    label = problem["severity"] if problem["is_confirmed"] else "pending"
-    since = f", since {format_timestamp(problem['since_ms'])}" if problem["since_ms"] else ""
-    typer.echo(f"{label.upper()}: {one_line(problem['summary'])} ({problem['name']}{since})")
-    typer.echo(f"  {one_line(problem['description'])}")
-    for number, step in enumerate(problem["runbook"]["steps"], 1):
-        typer.echo(f"  {number}. {step}")
-    typer.echo(f"  Manual: {problem['runbook']['manual']}\n")
+def _print_problems(listed: list[dict[str, Any]], options: ConnectionOptions) -> None:
+    for problem in (each for each in listed if not each.get("cause")):
+        since = f", since {format_timestamp(problem['since_ms'])}" if problem["since_ms"] else ""
+        summary = one_line(problem["summary"])
+        typer.echo(f"{problem['severity'].upper()}: {summary} ({problem['name']}{since})")
+        typer.echo(f"  {_with_connection(one_line(problem['description']), options)}")
+        for symptom in (each for each in listed if each.get("cause") == problem["summary"]):
+            typer.echo(f"  Symptom: {one_line(symptom['summary'])} ({symptom['name']})")
+        for number, step in enumerate(problem["runbook"]["steps"], 1):
+            typer.echo(f"  {number}. {_with_connection(one_line(step), options)}")
+        typer.echo(f"  Manual: {problem['runbook']['manual']}\n")
+
+
+def _with_connection(text: str, options: ConnectionOptions) -> str:
+    """Makes the commands in a text address the same server as this command."""
+    given = {"-c": options.config, "-e": options.endpoint}
+    suffix = "".join(f" {flag} {shlex.quote(str(it))}" for flag, it in given.items() if it)
+    return _REMOTE_COMMAND.sub(lambda found: f"`{found[1]}{suffix}`", text)
 
 
 @app.command()

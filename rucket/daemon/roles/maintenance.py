@@ -27,7 +27,12 @@ from rucket.daemon.wiring.build import (
 )
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.jobs import build_jobs
-from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor, start_health_probes
+from rucket.daemon.wiring.monitoring import (
+    build_metric_sources,
+    build_monitor,
+    build_scraped_sources,
+    start_health_probes,
+)
 from rucket.daemon.wiring.regions import (
     build_backlog_metrics,
     build_declaration_context,
@@ -175,5 +180,5 @@ async def _publish_jobs(
 def _serve_metrics(settings: Settings) -> MetricsServer:
     devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)), available_bytes)
     address = settings.metrics_address
-    sources = [*build_metric_sources(settings), devices]
+    sources = [*build_metric_sources(settings), *build_scraped_sources(settings), devices]
     return serve_metrics(address.host, address.port, sources, ACTIVITY.request_poll)

@@ -18,12 +18,13 @@ from rucket.cluster.fullness import available_bytes
 from rucket.datadir.monitoring_files import STATUS_INTERVAL_S
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError
+from rucket.model.stack_names import NO_STACK, StackNames
 from rucket.observe.metrics.device_metrics import DeviceMetrics
 from rucket.observe.metrics.replication_metrics import LOCAL
 from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.problems.readings import Readings
 from rucket.ports.index import Table
-from rucket.ports.monitoring import BucketSize, NodeStatus, Problem, Traffic
+from rucket.ports.monitoring import BucketSize, NodeStatus, Problem, Severity, Traffic
 from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices
 from rucket.service.admin.settings_problems import settings_problems
 from rucket.service.identity.root_key import root_key_checksum
@@ -44,6 +45,7 @@ INTERVAL_S: Final = STATUS_INTERVAL_S
 BUCKET_INTERVAL_S: Final = 300.0
 _STARTUP_S: Final = 20.0
 _STARTUP_INTERVAL_S: Final = 2.0
+_RECENT_MS: Final = 120_000
 _VIEW_WAIT_S_MAX: Final = 2.0
 _MS_PER_S: Final = 1000
 
@@ -86,6 +88,7 @@ class Monitor:
         *,
         encrypts_bulk_data: bool = True,
         secret_ids: tuple[str, ...] = (),
+        names: StackNames = NO_STACK,
     ) -> None:
         self._secret_ids = secret_ids
         self._encrypts_bulk_data = encrypts_bulk_data
@@ -100,10 +103,11 @@ class Monitor:
             f"{files.run_directory}/monitor.json", _MonitorState, initial_state
         )
         self._state = self._state_file.read()
-        self._watch = ProblemMonitor(node, scrub_cycle_s, self._state.watch)
+        self._watch = ProblemMonitor(node, scrub_cycle_s, self._state.watch, names)
         self._buckets_due_s = 0.0
         self._dormant_usage: Usage | None = None
         self._database_error = ""
+        self._has_recent_problem = False
         self._failing: set[str] = set()
 
     async def run(self) -> NoReturn:
@@ -120,7 +124,7 @@ class Monitor:
             wait_s = INTERVAL_S - clock.wall_ms() / _MS_PER_S % INTERVAL_S
             # The problems of a starting node, such as a missing leader, should disappear promptly.
             is_settling = bool(self._state.watch.since_ms) and clock.monotonic_s() < settled_s
-            is_due = not is_settling or wait_s <= _STARTUP_INTERVAL_S
+            is_due = not (is_settling or self._has_recent_problem) or wait_s <= _STARTUP_INTERVAL_S
             # No sleep may delay the first sample after a wake-up.
             if was_dormant or tasks.is_dormant():
                 await tasks.wait_while_idle()
@@ -187,6 +191,13 @@ class Monitor:
         hanging = readings.series("rucket_storage_device_hanging")
         numbers = {int(each.labels["device"]) for each in hanging if each.value}
         lags = readings.series("rucket_bucket_replication_lag_seconds")
+        found = self._watch.evaluate(readings, now_ms, self._database_error)
+        problems = [each for each in found if each.severity is not Severity.NOTICE]
+        # The end of a recent problem should show promptly, as its repair is usually under way.
+        self._has_recent_problem = any(
+            now_ms - (each.since_ms or 0) < _RECENT_MS and not each.is_confirmed
+            for each in problems
+        )
         return NodeStatus(
             version=self._context.settings.version,
             root_key_checksum=root_key_checksum(
@@ -202,10 +213,8 @@ class Monitor:
             encrypts_bulk_data=self._encrypts_bulk_data,
             secret_ids=self._secret_ids,
             reached_limits=readings.reached_limits(now_ms),
-            problems=(
-                *self._watch.evaluate(readings, now_ms, self._database_error),
-                *self._settings_problems(),
-            ),
+            problems=(*problems, *self._settings_problems()),
+            notices=tuple(each for each in found if each.severity is Severity.NOTICE),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),
             object_count=readings.total("rucket_objects_total"),

@@ -10,9 +10,11 @@ from rucket.model.errors import OperatingError
 from rucket.model.messages.backlog_messages import BacklogReport
 from rucket.observe.metrics.replication_metrics import BacklogMetrics
 from rucket.ports.tasks import next_poll
+from rucket.service.geo.membership.joining import find_closure
 from rucket.service.geo.outage import count_held_buckets, find_obstacle, incoming_backlog
 from rucket.service.geo.progress.backlog import BacklogMeter
-from rucket.service.geo.progress.stream_notes import AWAY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import AWAY, STATE, STREAM_PREFIX
+from rucket.service.geo.setting_conflicts import list_setting_conflicts
 
 if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
@@ -52,6 +54,10 @@ class RegionBacklogs:
         """Samples all peers regularly while the server is active."""
         error_reporter = RateLimitedErrorReporter("backlog", self._context.clock)
         while True:
+            try:
+                await self._tasks.run_blocking(self._sample_region)
+            except OperatingError as error:
+                error_reporter.report(error)
             for peer in self._peers:
                 try:
                     await self._sample(peer)
@@ -59,11 +65,20 @@ class RegionBacklogs:
                     error_reporter.report(error)
             await next_poll(self._context.tasks, INTERVAL_S)
 
+    def _sample_region(self) -> None:
+        context = self._context
+        with self._index.snapshot() as snapshot:
+            closure = find_closure(snapshot, context.settings, context.clock.wall_ms())
+            count = len(list_setting_conflicts(snapshot))
+        self._metrics.record_region(count, is_catching_up=closure is not None)
+
     async def _sample(self, peer: Peer) -> None:
         context, name = self._context, peer.name
         outgoing = incoming = BacklogReport()
         try:
             is_away = context.index.read(lambda rows: AWAY.exists(rows, STREAM_PREFIX + name))
+            stream = context.index.read(lambda rows: STATE.read(rows, STREAM_PREFIX + name))
+            self._metrics.record_link(name, "" if is_away or stream is None else stream.state)
             is_blocking = bool(await find_obstacle(context, name, peer))
             held_count = await count_held_buckets(context, name)
             self._metrics.record_outage(name, held_count, is_away=is_away, is_blocking=is_blocking)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.fullness import is_full, is_in_full_minority
 from rucket.config.shared_settings import shared_values
+from rucket.config.stack_names import read_stack_names
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.sharing.failed_disks import FailedDisks
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
@@ -397,12 +398,13 @@ def build_gateway(
     )
     shared, cluster, directory = parts.context, parts.cluster, settings.storage.directory
     members = None if cluster is None else cluster.members
-    node_name = shared.settings.node_id if cluster is None else settings.cluster.node_id
+    names, files = read_stack_names(), MonitoringFiles(directory, shared.clock)
+    node_name = names.node if cluster is None else settings.cluster.node_id
     context = GatewayContext(
         **{each.name: getattr(shared, each.name) for each in fields(shared) if each.init},
         open_log=partial(open_log, settings),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
-        monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
+        monitoring=ClusterMonitoring(node_name, files, members, names),
         is_device_full=is_full,
         machine=machine,
         allows_outdated_reads=settings.machine.stale_reads,

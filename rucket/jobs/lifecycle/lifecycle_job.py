@@ -144,6 +144,7 @@ class LifecyclePass:
             stand_by=self._stand_by,
             run_now=self._progress.start_over,
             holds=self.holds,
+            is_periodic=True,
         )
 
     def holds(self) -> list[Hold]:

@@ -108,6 +108,7 @@ def orphans_job(context: ServiceContext, audit: ReferenceAudit | None = None) ->
         unit="blobs",
         retry_s=ORPHAN_RETRY_S,
         retry_s_max=ORPHAN_INTERVAL_S,
+        is_periodic=True,
     )
 
 

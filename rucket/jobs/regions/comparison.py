@@ -26,12 +26,12 @@ from rucket.jobs.regions.comparison_pass import (
     ComparisonPass,
     ReplicationBehindError,
 )
-from rucket.jobs.runner import Job, StepResult, no_work
+from rucket.jobs.runner import Cycles, Job, StepResult, no_work
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.comparison_messages import PassReport, PeerStatus, StatusQuery
-from rucket.ports.jobs import JobName
+from rucket.ports.jobs import JobCycle, JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.comparison.reports import view_peer
@@ -96,6 +96,7 @@ class RegionComparison:
         self._blocked: tuple[bytes, float] | None = None
         self._is_requested = False
         self._has_outdated_passes = False
+        self._cycles = Cycles()
 
     def job(self) -> Job:
         """Returns the comparison job."""
@@ -111,6 +112,7 @@ class RegionComparison:
             stand_by=self._stand_by,
             run_now=self._request,
             holds=lambda: () if self._hold is None else (self._hold,),
+            cycles=lambda: self._cycles,
         )
 
     async def step(self) -> StepResult:
@@ -152,6 +154,10 @@ class RegionComparison:
             view = view_peer(snapshot, self._context.settings, self._name)
         differences = {"unrepaired": view.unrepaired, "undecided": view.undecided}
         self._observer.compared(self._name, view.result, view.compared_ms, differences)
+        if view.compared_ms and (last := self._read().pair.outbound) is not None:
+            due_ms = last.finished_ms + round(self._pause_s(last) * _MS_PER_S)
+            cycle = JobCycle(view.compared_ms, str(view.result))
+            self._cycles = Cycles(cycle, due_ms if self._pass is None else None)
 
     def _read(self) -> _Local:
         with self._context.index.snapshot() as snapshot:
@@ -229,8 +235,10 @@ class RegionComparison:
             return True
         if not local.pair.covers_purges(physical_ms_of(self._created_hlc), self._clock.wall_ms()):
             return True
-        pause_s = self._interval_s if last.is_clean else min(self._repeat_s, self._interval_s)
-        return abs(self._clock.wall_ms() - last.finished_ms) >= pause_s * _MS_PER_S
+        return abs(self._clock.wall_ms() - last.finished_ms) >= self._pause_s(last) * _MS_PER_S
+
+    def _pause_s(self, last: PassReport) -> float:
+        return self._interval_s if last.is_clean else min(self._repeat_s, self._interval_s)
 
     def _has_returned_versions(self, last: PassReport) -> bool:
         merged_hlc = self._context.index.read(RETURNED.read).merged_hlc

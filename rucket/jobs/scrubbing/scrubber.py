@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.pacing.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
 from rucket.jobs.pacing.throttle import pause_s
-from rucket.jobs.runner import Job, StepResult, no_work
+from rucket.jobs.runner import Cycles, Job, StepResult, no_work
 from rucket.jobs.scrubbing.blob_scrubbing import (
     RANDOM_OFFSET_BYTES,
     ParallelPage,
@@ -54,7 +54,7 @@ from rucket.model.errors import (
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
-from rucket.ports.jobs import JobName
+from rucket.ports.jobs import JobCycle, JobName
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -219,6 +219,7 @@ class Scrubber:
         self._page: ParallelPage | None = None
         self._rate = ScrubRate(pace, ports.index, ports.tasks, ports.clock)
         self._last_duration_s = 0.0
+        self._last_error_count: int | None = None
         # Whether this process has verified all rows so far without finding damage.
         self._is_index_clean = False
 
@@ -230,7 +231,24 @@ class Scrubber:
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
             run_now=self.start_next_cycle,
+            cycles=self.cycles,
         )
+
+    def cycles(self) -> Cycles:
+        """Returns the last complete cycle, and the start of the next unless a cycle is running."""
+        if (cursor := self._cursor) is None:
+            return Cycles()
+        next_ms = None
+        if cursor.stage is ScrubStage.RESTING:
+            self._last_error_count = cursor.error_count
+            next_ms = cursor.cycle_started_ms + round(self._pace.cycle_s * _MS_PER_S)
+        if not cursor.last_completed_ms:
+            return Cycles(None, next_ms)
+        if (count := self._last_error_count) is None:  # A restart has interrupted a later cycle.
+            result = "result unknown"
+        else:
+            result = f"damaged items found: {count:,}" if count else "no damage found"
+        return Cycles(JobCycle(cursor.last_completed_ms, result), next_ms)
 
     @property
     def progress(self) -> float:

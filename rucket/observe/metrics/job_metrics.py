@@ -30,7 +30,8 @@ class JobMetrics:
         )
         self._succeeded = gauge(
             "rucket_job_last_success_timestamp_seconds",
-            "Unix time of the last successful step of each background job.",
+            "Unix time of the last successful step of each background job. For scrub, backup and "
+            "region-comparison, the time of the last complete cycle.",
             "job",
             mode="max",
         )

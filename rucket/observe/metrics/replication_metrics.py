@@ -169,6 +169,21 @@ class BacklogMetrics:
             "Buckets whose objects cannot expire, because the peer region is unavailable.",
             "region",
         )
+        self._broken = gauge(
+            "rucket_region_link_broken",
+            "1 if replication to the peer region is in this state (unreachable or refused), and "
+            "the peer region is not declared away.",
+            "region",
+            "state",
+        )
+        self._catching_up = gauge(
+            "rucket_region_catching_up",
+            "1 if this region serves no clients, because it has not caught up with the others.",
+        )
+        self._setting_conflicts = gauge(
+            "rucket_region_setting_conflicts",
+            "Changes to buckets and identities that conflicted with a change in another region.",
+        )
         self._listed: dict[tuple[str, str], set[str]] = {}
 
     def record_backlog(self, region: str, direction: str, report: BacklogReport) -> None:
@@ -198,6 +213,16 @@ class BacklogMetrics:
         self._blocking.labels(region).set(is_blocking)
         self._away.labels(region).set(is_away)
         self._held.labels(region).set(held_count)
+
+    def record_link(self, region: str, state: str) -> None:
+        """Sets the state of the stream to a region. It is empty if the region is away."""
+        for each in ("unreachable", "refused"):
+            self._broken.labels(region, each).set(each == state)
+
+    def record_region(self, setting_conflict_count: int, *, is_catching_up: bool) -> None:
+        """Sets the state of this region."""
+        self._setting_conflicts.set(setting_conflict_count)
+        self._catching_up.set(is_catching_up)
 
 
 class ReplicationMetrics:

@@ -10,10 +10,12 @@ from rucket.observe.problems.conditions import (
     Condition,
     above,
     combined,
+    either,
     promql_duration,
     where,
 )
 from rucket.observe.problems.readings import Series
+from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,6 +25,15 @@ if TYPE_CHECKING:
 ASSUMED_SCRUB_CYCLE_S: Final = 7 * 86_400
 """Prometheus cannot read ``storage.scrub.cycle_days``, so its rule assumes the default."""
 
+FULL_SHARE: Final = 0.03
+
+_RESTORING_JOBS: Final = (
+    JobName.REPAIR,
+    JobName.ABSENT_REPLICAS,
+    JobName.REGION_REPLICATION,
+    JobName.REGION_REFETCH,
+)
+_FREEING_JOBS: Final = (JobName.GARBAGE, JobName.COMPACTION, JobName.CHECKPOINTS)
 _ROLES: Final = ("gateway", "node", "maintenance")
 _VOTERS: Final = "rucket_cluster_voters"
 _CERTIFICATE_EXPIRY: Final = "rucket_certificate_expiry_timestamp_seconds"
@@ -122,9 +133,37 @@ def outage_with_free_share_below(limit: float) -> Condition:
     def find(context: EvaluationContext) -> Iterable[Series]:
         return low.find(context) if [*expiry.find(context), *purging.find(context)] else ()
 
-    # Prometheus renames the label, because the scrape has its own `job`.
-    held = f"{expiry.promql}\n  or {purging.promql.replace('{job=', '{exported_job=')}"
+    held = f"{expiry.promql}\n  or {with_job_label(purging).promql}"
     return Condition(find, f"{low.promql}\nand on (region) ({held})")
+
+
+def outside_maintenance(condition: Condition, labels: str = "region") -> Condition:
+    """Silences an alert while a node is down for maintenance. Other nodes keep their own alerts.
+
+    The built-in list instead folds the problem under the notice of the maintenance.
+    """
+    planned = "rucket_cluster_node_in_maintenance == 1 and rucket_cluster_node_in_reach == 0"
+    return Condition(condition.find, f"{condition.promql}\nunless on ({labels}) ({planned})")
+
+
+def with_job_label(condition: Condition) -> Condition:
+    """Selects by the name that Prometheus gives the label, because a scrape has its own `job`."""
+    return Condition(condition.find, condition.promql.replace("{job=", "{exported_job="))
+
+
+def paused_during_trouble() -> Condition:
+    """Matches a paused job that restores lost data, or that frees space while a disk is full."""
+    metric, across = "rucket_job_paused", "max by (region, exported_job)"
+    restoring = with_job_label(above(metric, 0, across, job=_RESTORING_JOBS))
+    freeing = with_job_label(above(metric, 0, across, job=_FREEING_JOBS))
+    full = either(full_below(FULL_SHARE), above("rucket_storage_data_directory_full", 0))
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        return [*restoring.find(context), *(freeing.find(context) if full.find(context) else ())]
+
+    return Condition(
+        find, f"{restoring.promql}\nor\n{freeing.promql}\nand on (region) ({full.promql})"
+    )
 
 
 def full_below(limit: float) -> Condition:

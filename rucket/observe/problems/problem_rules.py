@@ -26,6 +26,7 @@ from rucket.observe.problems.conditions import (
     is_zero,
 )
 from rucket.observe.problems.metric_conditions import (
+    FULL_SHARE,
     QUORUM_UNREACHABLE,
     VOTERS_UNREACHABLE,
     backup_older_than,
@@ -39,9 +40,13 @@ from rucket.observe.problems.metric_conditions import (
     missing_processes,
     notifications_lost_within,
     outage_with_free_share_below,
+    outside_maintenance,
+    paused_during_trouble,
     quota_usage_at_least,
     scrub_older_than,
+    with_job_label,
 )
+from rucket.ports.jobs import JobName
 from rucket.ports.monitoring import Severity
 
 if TYPE_CHECKING:
@@ -55,6 +60,7 @@ _CLOCK_DEVIATION_S_MAX: Final = 0.5
 _REGION_CLOCK_AHEAD_S_MIN: Final = 0.01
 
 _HELD: Final = "rucket_job_held_seconds"
+_BROKEN: Final = "rucket_region_link_broken"
 ROUTINE_HOLDS: Final = (
     HoldReason.BACKUP_RUNNING,
     HoldReason.READS_OPEN,
@@ -69,12 +75,24 @@ ROOT_KEY_ROTATION_S: Final = 30 * 60
 NODE_DOWN: Final = "RucketNodeDown"
 """The alert for an unresponsive node. It is raised by the node that collects the problems."""
 
+SETTINGS_DIFFER: Final = "RucketSettingsDiffer"
+"""The alert for a setting that is not in force. A node describes each such setting itself."""
+
 PROCESS_MISSING: Final = "RucketProcessMissing"
 LEADER_MISSING: Final = "RucketLeaderMissing"
 VOTER_UNREACHABLE: Final = "RucketVoterOutOfReach"
 NODE_UNREACHABLE: Final = "RucketNodeOutOfReach"
 NODE_NOT_READY: Final = "RucketNodeNotReady"
 DATABASE_UNAVAILABLE: Final = "RucketDatabaseUnavailable"
+DEVICE_FAILED: Final = "RucketDeviceFailed"
+DEVICE_HANGING: Final = "RucketDeviceHanging"
+REPLICAS_MISSING: Final = "RucketReplicasMissing"
+JOB_HELD: Final = "RucketJobHeld"
+REGION_UNREACHABLE: Final = "RucketRegionUnreachable"
+REGION_REFUSES_CHANGES: Final = "RucketRegionRefusesChanges"
+REGION_BLOCKS_CHANGES: Final = "RucketRegionBlocksChanges"
+REGION_CATCHING_UP: Final = "RucketRegionCatchingUp"
+SETTINGS_CONFLICT: Final = "RucketSettingsConflict"
 DATABASE_METRIC: Final = "rucket_database_available"
 """Only the nodes of a cluster that uses a database have this metric."""
 
@@ -93,6 +111,8 @@ class Rule:
     Attributes:
         hold_s: how long the condition must last before the problem is confirmed.
         is_leader_only: whether only the leader of a cluster has meaningful values.
+        notice_s: how long the condition is only a notice, because it also occurs briefly on a
+            healthy store. Any other condition is a problem at once, even before it is confirmed.
     """
 
     name: str
@@ -102,6 +122,7 @@ class Rule:
     summary: str
     description: str
     is_leader_only: bool = False
+    notice_s: float = 0
 
 
 RULES: Final = (
@@ -130,6 +151,7 @@ RULES: Final = (
         ),
         "Node {here} is overloaded",
         "The node rejected requests with SlowDown during the last 5 minutes.",
+        notice_s=5 * _MINUTE,
     ),
     Rule(
         "RucketCertificateExpiring",
@@ -138,6 +160,7 @@ RULES: Final = (
         certificate_expires_within(CERTIFICATE_WARNING_S),
         "A certificate on node {here} expires soon ({setting} {path})",
         "The certificate expires in {duration}. Connections that depend on it will then fail.",
+        notice_s=10 * _MINUTE,
     ),
     Rule(
         "RucketCertificateExpired",
@@ -148,7 +171,7 @@ RULES: Final = (
         "The certificate expired {duration} ago. Connections that depend on it fail.",
     ),
     Rule(
-        "RucketDeviceFailed",
+        DEVICE_FAILED,
         _CRITICAL,
         _MINUTE,
         above("rucket_storage_device_state", 0, state=("failed", "lost")),
@@ -166,7 +189,7 @@ RULES: Final = (
         "fails, its objects are lost. The first directory also holds all metadata.",
     ),
     Rule(
-        "RucketDeviceHanging",
+        DEVICE_HANGING,
         _CRITICAL,
         _MINUTE,
         above("rucket_storage_device_hanging", 0),
@@ -180,6 +203,7 @@ RULES: Final = (
         above("rucket_storage_sync_probe_seconds", SLOW_DISK_S),
         "The disk of {path} on node {here} is slow",
         "A sync takes {duration}, which delays the writes that wait for this disk.",
+        notice_s=_MINUTE,
     ),
     Rule(
         "RucketDeviceNearlyFull",
@@ -188,12 +212,13 @@ RULES: Final = (
         free_share_below(0.15),  # Background work stops at about this level.
         "Device {path} on node {here} is nearly full",
         "The device has {percent} free space.",
+        notice_s=10 * _MINUTE,
     ),
     Rule(
         "RucketDeviceFull",
         _CRITICAL,
         _MINUTE,
-        full_below(0.03),
+        full_below(FULL_SHARE),
         "Device {path} on node {here} is full",
         "The device has only {percent} of its space left. Writes fail with status 503 when no "
         "space is left.",
@@ -226,7 +251,15 @@ RULES: Final = (
         "This node cannot decrypt some stored objects. The number of missing keys is {count}.",
     ),
     Rule(
-        "RucketJobHeld",
+        "RucketJobPaused",
+        _WARNING,
+        0,
+        paused_during_trouble(),
+        "Job {job} is paused",
+        "The store cannot recover from a failure or free its disks until the job is resumed.",
+    ),
+    Rule(
+        JOB_HELD,
         _WARNING,
         30 * _MINUTE,
         either(
@@ -237,6 +270,7 @@ RULES: Final = (
         ),
         "Job {job} on node {here} is leaving work undone ({reason})",
         "The job has been in this state for {duration}. Run `{command}`.",
+        notice_s=2 * _MINUTE,
     ),
     Rule(
         "RucketLifecycleWaiting",
@@ -322,7 +356,7 @@ RULES: Final = (
         VOTER_UNREACHABLE,
         _WARNING,
         _MINUTE,
-        VOTERS_UNREACHABLE,
+        outside_maintenance(VOTERS_UNREACHABLE),
         "Some voters are unreachable",
         "Unreachable voters: {count}. The cluster tolerates fewer node failures until they return.",
     ),
@@ -330,7 +364,10 @@ RULES: Final = (
         NODE_UNREACHABLE,
         _WARNING,
         _MINUTE,
-        counted(is_zero("rucket_cluster_node_in_reach"), "region, exported_node"),
+        outside_maintenance(
+            counted(is_zero("rucket_cluster_node_in_reach"), "region, exported_node"),
+            "region, exported_node",
+        ),
         "Node {node} is unreachable from a peer",
         "Node {node} cannot be reached from node {here} over the metadata connection.",
     ),
@@ -349,6 +386,7 @@ RULES: Final = (
         above("rucket_cluster_behind_entries", 10_000, "max by (region, exported_node)"),
         "Node {node} is falling behind",
         "The node is {count} entries behind in the Raft log.",
+        notice_s=5 * _MINUTE,
     ),
     Rule(
         "RucketNodeSlow",
@@ -358,6 +396,7 @@ RULES: Final = (
         "Node {node} is slow",
         "Most heartbeats of the node take more than half a second. Other nodes avoid the node if "
         "they can.",
+        notice_s=_MINUTE,
     ),
     Rule(
         "RucketNodeClockWrong",
@@ -377,10 +416,10 @@ RULES: Final = (
         "cluster port.",
     ),
     Rule(
-        "RucketReplicasMissing",
+        REPLICAS_MISSING,
         _WARNING,
         _HOUR,
-        above("rucket_repair_missing_blobs", 0, "sum by (region)"),
+        outside_maintenance(above("rucket_repair_missing_blobs", 0, "sum by (region)")),
         "Replicas are missing",
         "Some objects are under-replicated and tolerate fewer node failures.",
     ),
@@ -388,10 +427,11 @@ RULES: Final = (
         "RucketRedundancyExhausted",
         _WARNING,
         15 * _MINUTE,
-        above("rucket_cluster_redundancy_exhausted", 0, "max by (region)"),
+        outside_maintenance(above("rucket_cluster_redundancy_exhausted", 0, "max by (region)")),
         "No further disk can be lost",
         "So many disks or nodes are down that the loss of another disk can make objects "
         "unreadable or stop the cluster.",
+        notice_s=2 * _MINUTE,
     ),
     Rule(
         "RucketFragmentsUnfit",
@@ -400,6 +440,7 @@ RULES: Final = (
         above("rucket_repair_unfit_blobs", 0, "sum by (region)"),
         "Some blobs do not fit the cluster's layout",
         "Erasure-coded blobs that still need to be re-encoded for fewer nodes or disks: {count}.",
+        notice_s=6 * _HOUR,
     ),
     Rule(
         "RucketBlobsLost",
@@ -421,7 +462,40 @@ RULES: Final = (
         "If the local region failed permanently, the last {duration} of changes would be lost.",
     ),
     Rule(
-        "RucketRegionBlocksChanges",
+        REGION_UNREACHABLE,
+        _WARNING,
+        _MINUTE,
+        above(_BROKEN, 0, "max by (region, exported_region)", state=("unreachable",)),
+        "Region {region} is unreachable",
+        "The region is down, or the link to it is cut. New objects have no replica there, and "
+        "changes to buckets and identities get 503.",
+    ),
+    Rule(
+        REGION_REFUSES_CHANGES,
+        _WARNING,
+        _MINUTE,
+        above(_BROKEN, 0, "max by (region, exported_region)", state=("refused",)),
+        "Region {region} refuses replication",
+        "The region responds, but does not store the changes from this region.",
+    ),
+    Rule(
+        REGION_CATCHING_UP,
+        _CRITICAL,
+        15 * _MINUTE,
+        above("rucket_region_catching_up", 0, "max by (region)"),
+        "This region does not serve clients yet",
+        "Requests get 503 until the region has caught up with the other regions.",
+    ),
+    Rule(
+        SETTINGS_CONFLICT,
+        _WARNING,
+        0,
+        above("rucket_region_setting_conflicts", 0, "max by (region)"),
+        "Some settings were changed in two regions at once",
+        "Changes to buckets or identities that are not in force as they were requested: {count}.",
+    ),
+    Rule(
+        REGION_BLOCKS_CHANGES,
         _WARNING,
         5 * _MINUTE,
         above("rucket_region_blocks_changes", 0, "max by (region, exported_region)"),
@@ -435,6 +509,7 @@ RULES: Final = (
         outage_with_free_share_below(0.4),
         "Device {path} on node {here} may fill up while another region is unavailable",
         "The device has {percent} free space, and expiry or purging waits for that region.",
+        notice_s=5 * _MINUTE,
     ),
     Rule(
         "RucketRegionsDiffer",
@@ -443,6 +518,7 @@ RULES: Final = (
         above("rucket_region_comparison_differences", 0, "max by (region, exported_region, kind)"),
         "The comparison with region {region} left {kind} differences",
         "Clients may see different data in the two regions. The number of differences is {count}.",
+        notice_s=2 * _MINUTE,
     ),
     Rule(
         "RucketRegionDataLost",
@@ -460,6 +536,7 @@ RULES: Final = (
         comparison_older_than(48 * _HOUR),
         "There is no recent comparison with region {region}",
         "Differences go unnoticed, and tombstones accumulate.",
+        notice_s=_HOUR,
     ),
     Rule(
         ROOT_KEYS_DIFFER,
@@ -469,6 +546,7 @@ RULES: Final = (
         "Region {region} has a different root key",
         "Clients of the root user lose access in a failover, and a replaced key may still work.",
         is_leader_only=True,
+        notice_s=ROOT_KEY_ROTATION_S,
     ),
     Rule(
         "RucketRegionOutdated",
@@ -543,6 +621,7 @@ RULES: Final = (
         growing("rucket_events_backlog_records", 30 * _MINUTE),
         "The event backlog is growing",
         "The event receiver is down or too slow. The backlog is {count} records.",
+        notice_s=10 * _MINUTE,
     ),
     Rule(
         "RucketNotificationsLost",
@@ -650,6 +729,7 @@ RULES: Final = (
         either(*(quota_usage_at_least(0.9, unit) for unit in ("objects", "bytes"))),
         "Bucket {bucket} is close to its quota",
         "The bucket has used {percent} of its quota. Writes that would exceed it are refused.",
+        notice_s=5 * _MINUTE,
     ),
     Rule(
         "RucketImportBlocksBucket",
@@ -660,6 +740,14 @@ RULES: Final = (
         "The bucket refuses writes until its object import is finished or abandoned.",
     ),
     Rule(
+        "RucketBackupFailing",
+        _WARNING,
+        5 * _MINUTE,
+        with_job_label(above(_HELD, 0, job=(JobName.BACKUP,), reason=(HoldReason.FAILING,))),
+        "The scheduled backup is failing",
+        "The attempts on node {here} have failed for {duration}.",
+    ),
+    Rule(
         "RucketBackupOverdue",
         _WARNING,
         _HOUR,
@@ -667,5 +755,6 @@ RULES: Final = (
         "A backup is overdue",
         "No backup has completed during the last two backup intervals.",
         is_leader_only=True,
+        notice_s=_HOUR,
     ),
 )

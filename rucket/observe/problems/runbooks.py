@@ -1,20 +1,37 @@
 """What to do about each problem. The steps ship with the server, so they need no internet access.
 
 The alert reference is generated from these steps, and each Prometheus alert links to them there.
+`rucket.observe.problems.steps` fills in the placeholders, and selects the steps for a deployment.
 """
 
 from __future__ import annotations
 
 import posixpath
-from typing import Final
+from typing import Final, NamedTuple
 
+from rucket.observe.problems.steps import commands_in
 from rucket.ports.monitoring import Runbook
 
 
-def _runbook(manual: str, *steps: str) -> Runbook:
-    return Runbook(steps, posixpath.normpath(f"docs/guides/{manual}"))
+class _Repair(NamedTuple):
+    """A step whose commands complete the repair."""
+
+    text: str
 
 
+def _runbook(manual: str, *steps: str | _Repair) -> Runbook:
+    return Runbook(
+        tuple(step.text if isinstance(step, _Repair) else step for step in steps),
+        posixpath.normpath(f"docs/guides/{manual}"),
+        tuple(it for step in steps if isinstance(step, _Repair) for it in commands_in(step.text)),
+    )
+
+
+_START_NODES: Final = _Repair("In a stack, run `rucketctl up`, which starts what is not running.")
+_MOVE_CLIENTS: Final = (
+    "With other regions, send the clients to another region until the repair has finished. The "
+    "endpoint of a stack does that by itself."
+)
 _DEVICE_NEARLY_FULL: Final = (
     ("Check whether other programs use space on the same disk."),
     ("Delete objects or old versions that you no longer need. Deletes also work on a full disk."),
@@ -28,9 +45,15 @@ _DEVICE_NEARLY_FULL: Final = (
         "automatically."
     ),
 )
+_AWAY: Final = (
+    "If the region stays down and has no clients, run `rucket geo away REGION`, which shows the "
+    "effects and how to proceed."
+)
 _CERTIFICATE: Final = (
-    ("If `rucketctl` manages the certificate, run `rucketctl up` to renew it."),
-    ("Otherwise, replace the file with a renewed certificate, including any intermediate CAs."),
+    ("If you supply the certificate, install a renewed one, including any intermediate CAs."),
+    _Repair(
+        "In a stack, run `rucketctl up`. It also renews the certificates that the stack issues."
+    ),
     (
         "The server reloads `server.tls_cert` and the database's certificates by itself. For any "
         "other setting, restart the server."
@@ -40,19 +63,17 @@ _CERTIFICATE: Final = (
 _LEADER_MISSING: Final = (
     ("Run `rucket cluster status` on any node to find the missing nodes."),
     ("Start those nodes or fix the network. The cluster then recovers automatically."),
+    _START_NODES,
     (
-        "If a majority of the nodes cannot return, recover from a surviving node with `rucket "
-        "cluster recover -d DIR`. Read the disaster recovery guide first, because recent writes "
-        "can be lost."
+        "If a majority of the nodes cannot return, recover from a surviving node, as `rucket "
+        "cluster recover --help` describes. Read the disaster recovery guide first, because recent "
+        "writes can be lost."
     ),
 )
 _VOTER_UNREACHABLE: Final = (
     ("Run `rucket cluster status` to see which nodes are unreachable."),
     ("Start those nodes, or check that the firewall allows their cluster ports."),
-    (
-        "If the downtime is planned, run `rucket cluster maintenance NODE --for 2h`, so that the "
-        "node's data is not rebuilt elsewhere."
-    ),
+    _START_NODES,
     ("If a node cannot return, replace it."),
 )
 _AUDIT_RECORDS_DROPPED: Final = (
@@ -79,13 +100,22 @@ _ACCESS_LOG_LINES_LOST: Final = (
 RUNBOOKS: Final = {
     "RucketNodeDown": _runbook(
         "troubleshooting.md#the-server-does-not-start",
-        "Check that the node's machine is running and that the Rucket service is active.",
-        "If the server does not start, read the last line of its log. Run `rucket serve --check` "
-        "to validate its settings.",
+        "Check that the node's machine is running.",
+        _START_NODES,
+        "Outside a stack, start the Rucket service. On that machine, `rucket serve --check` "
+        "validates the settings.",
+        "If the server does not start, read the last line of its log.",
         "If the server is running, check that the firewall allows both cluster ports: the port "
         "in `cluster.peers` and that port plus one.",
-        "Do not stop another node until this node is back, unless `rucket cluster ok-to-stop "
-        "NODE` allows it.",
+        "If the downtime is planned, run `rucket cluster maintenance NODE --for 2h`, so that the "
+        "node's data is not rebuilt elsewhere.",
+        "Do not stop another node until this node is back.",
+    ),
+    "RucketSettingsDiffer": _runbook(
+        "cluster.md#changing-shared-settings",
+        "If the node's value is a mistake, correct the value and restart the node.",
+        "To change the setting everywhere, restart the other nodes one at a time with the value.",
+        "Never change a key that encrypts stored data. Give a new KMS key a new name.",
     ),
     "RucketProcessMissing": _runbook(
         "troubleshooting.md#the-server-does-not-start",
@@ -118,16 +148,20 @@ RUNBOOKS: Final = {
     "RucketCertificateExpired": _runbook("monitoring.md#certificates", *_CERTIFICATE),
     "RucketDeviceFailed": _runbook(
         "devices.md#when-a-device-fails",
-        "Run `rucket admin device list` on the node, and check `dmesg` and the disk's SMART "
-        "status.",
+        _MOVE_CLIENTS,
+        "Check `dmesg` and the disk's SMART status on the node.",
         "If the disk is healthy but unmounted, mount it. The server uses it again within seconds. "
         "If the device stays `failed`, correct the cause and restart the server.",
-        "In a cluster, mount an empty disk at the same path. The node refills it by itself.",
-        "On a single server, save a readable disk first. Stop the server, copy the directory to a "
-        "new disk with `cp -a`, mount that disk at the same path, and start the server.",
-        "If a single server's disk is unreadable, mount an empty disk and run `rucket admin device "
-        "replace PATH`, which shows the objects that other regions will supply. To continue "
+        "In a cluster, replace a broken disk with an empty one at the same path. The node refills "
+        "it by itself.",
+        "On a single server, save a failing disk if it is still readable. Stop the server, copy "
+        "the directory to a new disk with `cp -a`, mount that disk at the same path, and start the "
+        "server.",
+        "On a single server, replace an unreadable disk with an empty one. Then run `rucket admin "
+        "device replace PATH`, which lists the lost objects and shows how to proceed. To continue "
         "without a disk, see `rucket admin device forget --help`.",
+        "With other regions, the objects of a replaced disk are fetched from those regions. Do not "
+        "remove any region until the store is healthy.",
     ),
     "RucketDevicesUnprotected": _runbook(
         "one-machine.md#giving-an-existing-store-parity",
@@ -137,6 +171,7 @@ RUNBOOKS: Final = {
     ),
     "RucketDeviceHanging": _runbook(
         "devices.md#when-a-device-fails",
+        _MOVE_CLIENTS,
         "Check `dmesg` on the node for I/O errors and timeouts.",
         "Check the disk's cable and controller. For a network mount, check the file server. "
         "Rucket uses the device again as soon as it responds.",
@@ -171,19 +206,24 @@ RUNBOOKS: Final = {
         "Run `rucket admin master-key list` to find the missing key.",
         "Add the key to `storage.encryption.previous_keys`, and restart the node.",
     ),
+    "RucketJobPaused": _runbook(
+        "jobs.md#when-a-job-is-held",
+        "If a recovery has paused the job, finish the recovery first.",
+        _Repair("Run `rucket admin job resume JOB`."),
+    ),
     "RucketJobHeld": _runbook(
         "jobs.md#when-a-job-is-held",
         "Run `rucket admin job list`, which shows the reason, scope and start of each hold.",
-        "If the job is paused, resume it with `rucket admin job resume NAME`.",
+        _Repair("If the job is paused, resume it with `rucket admin job resume JOB`."),
         "If the job is failing, fix the cause of the listed error. The job retries automatically.",
         "For any other reason, run the listed command. The manual has the action for each reason.",
     ),
     "RucketLifecycleWaiting": _runbook(
         "jobs.md#when-lifecycle-rules-wait",
         "Run `rucket admin job list`, which shows what the `lifecycle` job is waiting for.",
-        "If a restore was interrupted, run `rucket restore` again.",
+        "If a restore was interrupted, repeat its command.",
         "If the job is waiting for another region, run `rucket geo status` in that region.",
-        "If that region will be down for long, run `rucket geo away REGION`.",
+        "If that region will be down for long, declare it away. See `rucket geo away --help`.",
         "If that region is permanently lost, remove it from `geo.regions`.",
     ),
     "RucketDeviceUndrainable": _runbook(
@@ -222,8 +262,8 @@ RUNBOOKS: Final = {
         "Run `rucket admin job list` to see why the `checkpoints` job failed.",
         "Fix the cause. Usually, the data directory lacks the space for another copy of the index. "
         "The write-ahead log keeps growing meanwhile, but do not delete its segments.",
-        "Run `rucket admin job start checkpoints` to retry immediately. The alert ends an hour "
-        "after the last failure.",
+        _Repair("Run `rucket admin job start checkpoints` to retry immediately."),
+        "The alert ends an hour after the last failure.",
     ),
     "RucketDatabaseUnavailable": _runbook(
         "database.md#when-the-database-fails",
@@ -263,8 +303,7 @@ RUNBOOKS: Final = {
         "catching up and needs no action.",
         "Otherwise, compare `rucket_wal_fsync_duration_seconds` across the nodes, and check the "
         "node's free space and network.",
-        "Until the node has caught up, stop another node only if `rucket cluster ok-to-stop NODE` "
-        "allows it.",
+        "Do not stop another node until this node has caught up.",
     ),
     "RucketNodeSlow": _runbook(
         "monitoring.md#slow-disks-and-nodes",
@@ -290,8 +329,9 @@ RUNBOOKS: Final = {
     ),
     "RucketReplicasMissing": _runbook(
         "cluster.md#when-a-node-stays-down",
-        "Run `rucket cluster status`, and start any node that is down. In a three-node "
-        "cluster, repair cannot finish while a node is down.",
+        "Run `rucket cluster list-nodes` to follow the repair, which needs no action.",
+        "Start any node that is down. In a three-node cluster, repair cannot finish while a node "
+        "is down.",
         "Run `rucket admin job list`. If the `repair` job is paused, resume it.",
         "Check that the remaining nodes have free space. They do not take over replicas if "
         "their combined disk usage is near or above `cluster.repair_fill_max`.",
@@ -325,24 +365,48 @@ RUNBOOKS: Final = {
         "`region-replication` job is not paused.",
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
     ),
+    "RucketRegionUnreachable": _runbook(
+        "regions.md#when-a-region-is-down",
+        "Check that the machines of the other region are running, and start its servers.",
+        _START_NODES,
+        "If the region is running, repair the link to it, and check that both regions have the "
+        "same `geo.secret`. Replication then catches up by itself.",
+        _AWAY,
+    ),
+    "RucketRegionRefusesChanges": _runbook(
+        "regions.md#a-region-that-responds-but-does-not-work",
+        "List the problems of the other region, and fix them. Replication then catches up by "
+        "itself.",
+        "Run `rucket geo status` to see the reason and the backlog.",
+    ),
+    "RucketRegionCatchingUp": _runbook(
+        "regions.md#catching-up",
+        "Run `rucket geo status` to see the progress, and what the region waits for.",
+        "Start the other regions, and repair the links to them. The region then opens by itself.",
+        "If the other regions are permanently lost, see `rucket geo serve --help`.",
+    ),
+    "RucketSettingsConflict": _runbook(
+        "regions.md#conflicts",
+        "Run `rucket geo conflicts`, which lists each setting with the command that stores it.",
+        "Decide which value is correct, and store that value again in any region.",
+    ),
     "RucketRegionBlocksChanges": _runbook(
         "regions.md#when-a-region-is-down",
         "Run `rucket geo status`, which shows why the region does not confirm changes.",
         "If the region is running, repair its link, its `geo.secret` or its clock.",
-        "If the region is down and has no clients, run `rucket geo away REGION`, read the "
-        "preview, and add `--yes`.",
+        _AWAY,
     ),
     "RucketOutageFillsDevice": _runbook(
         "regions.md#long-outages",
         "Run `rucket geo status` to see which region is unavailable, and bring it back if you can.",
-        "Otherwise, run `rucket geo away REGION`, read the preview, and add `--yes`.",
-        "After a restart, lifecycle rules wait until you repeat that command.",
+        "Otherwise, declare that region away. See `rucket geo away --help`.",
+        "After a restart, lifecycle rules wait until you repeat that declaration.",
         "If the region is already away, add space. Remove the region if it is permanently lost.",
     ),
     "RucketRegionsDiffer": _runbook(
         "regions.md#results",
         "Run `rucket geo verify` to repeat the comparison and see the differences.",
-        "Keep or delete undecided versions with `rucket geo resolve`.",
+        "Keep or delete the undecided versions. See `rucket geo resolve --help`.",
         "Do not remove a region until the result is `equal`.",
     ),
     "RucketRegionDataLost": _runbook(
@@ -352,8 +416,8 @@ RUNBOOKS: Final = {
         "If the problem persists, run `rucket geo verify` to retry and see why.",
         "Check that the other regions are reachable and upgraded, that the affected region has "
         "free space, and that its `region-refetch` job is not paused.",
-        "If no region has the data, upload the object again or delete the version. Use "
-        "`rucket geo erase` for hidden versions. The affected region logs each key.",
+        "If no region has the data, upload the object again or delete the version. For hidden "
+        "versions, see `rucket geo erase --help`. The affected region logs each key.",
     ),
     "RucketRegionComparisonOverdue": _runbook(
         "regions.md#results",
@@ -371,9 +435,9 @@ RUNBOOKS: Final = {
     "RucketRootKeysDiffer": _runbook(
         "production.md#rotating-the-root-key",
         "If you are rotating the root key, finish the rotation on every node of every region.",
-        "For a stack, declare the same `credentials` for every region, and run `rucketctl up`.",
-        "Otherwise, give every node the same `auth.access_key` and `auth.secret_key`, and restart "
-        "the changed nodes one at a time.",
+        "In a stack, declare the same `credentials` for every region, and run `rucketctl up`.",
+        "Outside a stack, give every node the same `auth.access_key` and `auth.secret_key`, and "
+        "restart the changed nodes one at a time.",
         "Run `rucket admin problems` in each region. That command also compares the nodes within "
         "a region, which Prometheus does not.",
     ),
@@ -397,7 +461,7 @@ RUNBOOKS: Final = {
     ),
     "RucketBucketReplicationBehind": _runbook(
         "bucket-replication.md#delivery-guarantees",
-        "Run `rucket admin replication status BUCKET` for a replicated bucket.",
+        "Run `rucket admin job list`, which shows the last error for each target.",
         "Check that the target is running and reachable, and that the `bucket-replication` job "
         "is not paused. Replication catches up automatically.",
     ),
@@ -405,7 +469,7 @@ RUNBOOKS: Final = {
         "bucket-replication.md#delivery-guarantees",
         "Find the rejected objects and the target's error in the node's log.",
         "Fix the cause, such as a missing bucket or permission on the target.",
-        "Run `rucket admin replication retry BUCKET` to send the rejected objects again.",
+        "Send the rejected objects again. See `rucket admin replication retry --help`.",
     ),
     "RucketEventsLost": _runbook(
         "notifications.md#event-stream-delivery",
@@ -444,10 +508,9 @@ RUNBOOKS: Final = {
     "RucketNotificationsSetAside": _runbook(
         "notifications.md#when-a-target-rejects-an-event",
         "Run `rucket admin event list` to see each event and its last error.",
-        "Fix the consumer, or raise the target's `timeout_s`. Then run "
-        "`rucket admin event retry TARGET`.",
-        "If the consumer will never accept an event, run "
-        "`rucket admin event discard TARGET --id ID`.",
+        "Fix the consumer, or raise the target's `timeout_s`.",
+        _Repair("Run `rucket admin event retry TARGET`."),
+        "If the consumer will never accept an event, see `rucket admin event discard --help`.",
     ),
     "RucketNotificationsRefused": _runbook(
         "notifications.md#when-events-are-lost",
@@ -497,14 +560,21 @@ RUNBOOKS: Final = {
         "Run `rucket admin quota show BUCKET` to see the limits and the usage.",
         "Delete objects, old versions or unfinished uploads, which all count toward the quota. A "
         "lifecycle rule can do this automatically.",
-        "If the bucket needs more space, raise the limit with `rucket admin quota set BUCKET`.",
+        "If the bucket needs more space, raise the limit. See `rucket admin quota set --help`.",
     ),
     "RucketImportBlocksBucket": _runbook(
         "../getting-started/moving-from-minio.md#5-stop-the-writers-and-run-the-last-pass",
         "If the migration is still in progress, no action is needed.",
-        "To complete the migration, stop the writers of the source and repeat `rucket import "
-        "objects` with `--finish`.",
+        "To complete the migration, stop the writers of the source, and repeat the import with "
+        "`--finish`.",
         "To give up the migration and accept writes again, run `rucket import abandon BUCKET`.",
+    ),
+    "RucketBackupFailing": _runbook(
+        "backup.md#scheduled-backups",
+        "Run `rucket admin job list`, which shows the error.",
+        "Check that the target in `backup.target` is mounted or reachable, has free space, and "
+        "accepts the configured key.",
+        _Repair("Run `rucket admin job start backup` to retry immediately."),
     ),
     "RucketBackupOverdue": _runbook(
         "backup.md#scheduled-backups",
@@ -512,7 +582,7 @@ RUNBOOKS: Final = {
         "failing, the list shows the error.",
         "Check that the target in `backup.target` is mounted or reachable, has free space, and "
         "accepts the configured key.",
-        "Run `rucket admin job start backup` to retry immediately.",
+        _Repair("Run `rucket admin job start backup` to retry immediately."),
     ),
 }
 
@@ -528,6 +598,7 @@ DATABASE_RUNBOOKS: Final = {
         "database.md#when-most-nodes-are-lost",
         "Run `rucket cluster status` on any node to see the reason and the missing nodes.",
         "Start those nodes or fix the network. The cluster then recovers automatically.",
+        _START_NODES,
         "If those nodes cannot return, start empty nodes with the same names and settings. The "
         "metadata is safe in the database.",
     ),
@@ -548,6 +619,8 @@ MACHINE_RUNBOOKS: Final = {
         "If the disk is healthy but unmounted, mount it. The server uses it again within seconds.",
         "Otherwise, mount an empty disk at the same path. The server fills it by itself.",
         "Keep the old disk until `rucket admin status` reports `healthy`.",
+        "If too many disks have failed and none can return, erase no disk, and preview a recovery "
+        "with `rucket machine recover`.",
     ),
     "RucketDeviceFull": _runbook(
         "devices.md#growing-a-machine-with-parity",

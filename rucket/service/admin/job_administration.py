@@ -10,10 +10,12 @@ from rucket.model.errors import InvalidArgument, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName, JobState, JobStatus
 from rucket.service.admin.cluster_administration import get_rebalance, pause_rebalance
+from rucket.service.admin.node_queries import deployment_of
 from rucket.service.commits import committed
 from rucket.state.job_controls import pause_job, read_job_controls, start_job
 
 if TYPE_CHECKING:
+    from rucket.observe.problems.steps import Deployment
     from rucket.service.context import GatewayContext
 
 
@@ -47,7 +49,19 @@ async def list_jobs(context: GatewayContext) -> JobsView:
                 surplus = next((each for each in jobs if each.name == JobName.SURPLUS), None)
                 holds = () if surplus is None else surplus.holds
                 nodes[name] = (*jobs, JobStatus(JobName.REBALANCE, state, holds=holds))
+    deployment = deployment_of(context)
+    for name, jobs in nodes.items():
+        if jobs is not None:
+            nodes[name] = tuple(_with_commands(each, name, deployment) for each in jobs)
     return JobsView(nodes, tuple(sorted(paused)))
+
+
+def _with_commands(job: JobStatus, node: str, deployment: Deployment) -> JobStatus:
+    holds = tuple(
+        msgspec.structs.replace(each, command=deployment.command(each.command, node))
+        for each in job.holds
+    )
+    return msgspec.structs.replace(job, holds=holds)
 
 
 async def set_job_paused(context: GatewayContext, name: str, *, is_paused: bool) -> JobsView:

@@ -17,11 +17,12 @@ from rucket.observe.problems.problem_rules import (
 from rucket.observe.problems.runbooks import MACHINE_RUNBOOKS
 from rucket.ports.machine import DiskStatus
 from rucket.ports.monitoring import Problem, Severity
+from rucket.service.admin.problems import rebuilding
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.ports.machine import MachineDisk, MachineView
+    from rucket.ports.machine import MachineDisk
 
 _FAILED: Final = "RucketDeviceFailed"
 _FULL: Final = "RucketDeviceFull"
@@ -36,22 +37,23 @@ _CONSEQUENCES: Final = frozenset(
 """The problems of a node that follow from a failed or full disk with its metadata."""
 
 
-def with_disk_problems(problems: Sequence[Problem], view: MachineView) -> tuple[Problem, ...]:
+def with_disk_problems(
+    problems: Sequence[Problem], all_disks: Sequence[MachineDisk]
+) -> list[Problem]:
     """Adds a problem for each bad disk, and removes the problems that only repeat it."""
-    disks = [each for each in view.disks if each.state in _KINDS]
+    disks = [each for each in all_disks if each.state in _KINDS]
     stopped = {it.node for it in disks if it.has_metadata and it.state is not DiskStatus.SHARED}
     added = list(map(_problem_of, disks))
     repeated = {(each.name, each.node) for each in added}
+    cause = next((each.summary for each in added if each.name == _FAILED), "") if stopped else ""
     others = [
-        _with_machine_runbook(each)
+        _for_machine(each, cause)
         for each in problems
         if (each.name, each.node) not in repeated
         and not (each.node in stopped and each.name in _CONSEQUENCES)
     ]
-    ordered = sorted(
-        [*added, *others], key=lambda it: (not it.is_confirmed, it.severity is Severity.WARNING)
-    )
-    return tuple(ordered)
+    refilling = (rebuilding(it.node) for it in all_disks if it.state is DiskStatus.REBUILDING)
+    return [*added, *others, *refilling]
 
 
 def _problem_of(disk: MachineDisk) -> Problem:
@@ -68,7 +70,9 @@ def _problem_of(disk: MachineDisk) -> Problem:
     )
 
 
-def _with_machine_runbook(problem: Problem) -> Problem:
+def _for_machine(problem: Problem, failed_disk: str) -> Problem:
+    """Gives a problem the steps for a machine. A failed disk explains a missing leader."""
     if problem.name not in (LEADER_MISSING, _FAILED, _FULL):
         return problem
-    return msgspec.structs.replace(problem, runbook=MACHINE_RUNBOOKS[problem.name])
+    cause = failed_disk if problem.name == LEADER_MISSING else ""
+    return msgspec.structs.replace(problem, runbook=MACHINE_RUNBOOKS[problem.name], cause=cause)

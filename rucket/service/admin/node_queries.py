@@ -6,6 +6,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeviceError, InvalidRequest
+from rucket.model.stack_names import NO_STACK
+from rucket.observe.problems.steps import Deployment
 from rucket.ports.tasks import for_each_concurrently
 
 if TYPE_CHECKING:
@@ -32,6 +34,18 @@ def monitoring_of(context: GatewayContext) -> Monitoring:
     if context.monitoring is None:
         raise InvalidRequest("This server does not record monitoring data.")
     return context.monitoring
+
+
+def deployment_of(context: GatewayContext) -> Deployment:
+    """Returns how this region is deployed, which decides the form of its commands."""
+    settings = context.settings
+    return Deployment(
+        settings.region,
+        NO_STACK if context.monitoring is None else context.monitoring.names,
+        is_cluster=context.cluster is not None,
+        is_machine=context.machine is not None,
+        has_regions=bool(settings.other_regions),
+    )
 
 
 async def query_nodes[T](

@@ -13,14 +13,23 @@ import msgspec
 
 from rucket.cluster.tolerance import Tolerance  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import ClusterNode, NodeState
+from rucket.observe.problems.problem_rules import REPLICAS_MISSING
 from rucket.ports.cluster import UNREACHABLE
 from rucket.ports.machine import DiskStatus, MachineDisk
 from rucket.ports.monitoring import NodeStatus, Severity
 from rucket.service.admin.capacity import UsableCapacity, usable_capacity
 from rucket.service.admin.failure_tolerance import cluster_view, current_tolerance
 from rucket.service.admin.machine_problems import with_disk_problems
-from rucket.service.admin.node_queries import monitoring_of, query_nodes
-from rucket.service.admin.problems import combine_problems, is_fresh
+from rucket.service.admin.node_queries import deployment_of, monitoring_of, query_nodes
+from rucket.service.admin.problem_causes import IN_MAINTENANCE, PLANNED, Diagnosis, diagnose
+from rucket.service.admin.problems import (
+    combine_problems,
+    has_quorum,
+    is_fresh,
+    unique,
+    with_cluster_problems,
+)
+from rucket.service.admin.region_problems import with_region_problems
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.state.compression_totals import compression_totals
 from rucket.state.rows import cluster_nodes
@@ -28,27 +37,29 @@ from rucket.state.rows import cluster_nodes
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.ports.cluster import ClusterView, MemberView
+    from rucket.ports.cluster import MemberView
     from rucket.ports.devices import DeviceView
     from rucket.ports.machine import MachineView
     from rucket.ports.monitoring import Problem
     from rucket.service.context import GatewayContext
-    from rucket.service.geo.progress.status import OtherRegionView
+    from rucket.service.geo.progress.status import GeoView, OtherRegionView
 
 _NO_QUORUM: Final = "The node has no quorum and cannot serve requests."
 _NO_DATABASE: Final = "The metadata database is unavailable."
 _COUNTING: Final = "The node has started, and is checking whether it has all of its data."
 _REBUILDING: Final = "The node is rebuilding missing replicas or fragments."
 _CONVERTING: Final = "The objects of the converted server are still being moved."
-_BROKEN_STREAM_STATES: Final = frozenset({"unreachable", "refused"})
-_WORKING_DEVICE_STATES: Final = frozenset({"ok", "draining", "drained"})
 
 
 @enum.unique
 class State(enum.StrEnum):
-    """The state of a node or a region. Only a node can be unreachable."""
+    """The state of a node or a region. Only a node can be unreachable.
+
+    A region is healthy only if it has no problem, and every node has been checked.
+    """
 
     HEALTHY = "healthy"
+    MAINTENANCE = "maintenance"
     DEGRADED = "degraded"
     CRITICAL = "critical"
     UNREACHABLE = "unreachable"
@@ -145,21 +156,26 @@ async def get_overview(context: GatewayContext) -> Overview:
     is_cluster = context.cluster is not None
     names = [local_node, *sorted({*peers, *(known if is_cluster else ())} - {local_node})]
     statuses = await query_nodes(context, names, monitoring.status)
-    problems = combine_problems(names, statuses, [*known.values()] if is_cluster else ())
-    disks: tuple[MachineDisk, ...] = ()
-    if context.machine is not None:
-        machine = context.machine.view()
-        problems, disks = with_disk_problems(problems, machine), _disks_of(machine, statuses)
     view = await cluster_view(context)
+    geo = await _geo_view(context)
+    disks = () if context.machine is None else _disks_of(context.machine.view(), statuses)
+    rows = [*known.values()] if is_cluster else []
+    found = combine_problems(names, statuses, rows, context.clock.wall_ms())
+    if is_cluster:
+        found = with_cluster_problems(found, local_node, view)
+    if disks:
+        found = with_disk_problems(found, disks)
+    problems, notices = _diagnosis(context, found, geo)
     members = {} if view is None else {each.name: each for each in view.members}
-    has_quorum = not is_cluster or (view is not None and _has_quorum(view))
+    can_serve = not is_cluster or has_quorum(view)
     database = None if view is None else view.database
     database_error = "" if database is None else database.read_error or database.commit_error
     nodes = []
     for name in sorted(names):
-        state, reason = _state_of(name, statuses, members.get(name), problems)
+        own = [each for each in (*problems, *notices) if each.node == name]
+        state, reason = _state_of(statuses.get(name), own)
         state, reason = _with_disks(state, reason, [each for each in disks if each.node == name])
-        if name == local_node and not has_quorum:
+        if name == local_node and not can_serve:
             state, reason = State.CRITICAL, _NO_DATABASE if database_error else _NO_QUORUM
         record = known.get(name) or ClusterNode(name, "")
         nodes.append(_node(context, record, state, reason, members.get(name), statuses.get(name)))
@@ -168,24 +184,18 @@ async def get_overview(context: GatewayContext) -> Overview:
     for status in fresh:
         for target, lag_s in status.target_lag_s.items():
             lags[target] = max(lag_s, lags.get(target, 0.0))
-    regions: tuple[OtherRegionView, ...] = ()
-    if context.settings.other_regions:
-        from rucket.service.geo.outage import view_status  # noqa: PLC0415 -- only regions load it
-
-        regions = (await view_status(context, asks_peers=True)).regions
-    missing_blobs = sum(each.missing_blobs for each in fresh)
     return Overview(
         region=context.settings.region,
-        state=_region_state(nodes, problems, regions, missing_blobs),
+        state=_region_state(nodes, problems, notices),
         node=local_node,
         is_cluster=is_cluster,
-        has_quorum=has_quorum,
+        has_quorum=can_serve,
         nodes=tuple(nodes),
         bucket_count=fresh[0].bucket_count if fresh else None,
         object_count=fresh[0].object_count if fresh else None,
         stored_bytes=fresh[0].stored_bytes if fresh else None,
-        missing_blobs=missing_blobs,
-        regions=regions,
+        missing_blobs=sum(each.missing_blobs for each in fresh),
+        regions=() if geo is None else geo.regions,
         target_lag_s=lags,
         problems=problems,
         usable=await usable_capacity(context, statuses),
@@ -193,7 +203,29 @@ async def get_overview(context: GatewayContext) -> Overview:
         tolerance=None if view is None else await current_tolerance(context, statuses),
         disks=disks,
         compression_saved_bytes=context.index.read(compression_totals).saved_bytes,
+        notices=notices,
     )
+
+
+def unchecked_nodes(overview: Overview) -> list[str]:
+    """Returns the nodes without a recent status, except those that are down for maintenance."""
+    states = State.UNREACHABLE, State.UNKNOWN
+    return [it.name for it in overview.nodes if it.state in states and it.started_ms is None]
+
+
+async def _geo_view(context: GatewayContext) -> GeoView | None:
+    if not context.settings.other_regions:
+        return None
+    from rucket.service.geo.outage import view_status  # noqa: PLC0415 -- only regions load it
+
+    return await view_status(context, asks_peers=True)
+
+
+def _diagnosis(context: GatewayContext, found: list[Problem], geo: GeoView | None) -> Diagnosis:
+    deployment = deployment_of(context)
+    if geo is not None:
+        found = with_region_problems(found, geo, deployment.names)
+    return diagnose(list(map(deployment.adapt, unique(found))))
 
 
 def _disks_of(machine: MachineView, statuses: Mapping[str, NodeStatus]) -> tuple[MachineDisk, ...]:
@@ -211,55 +243,29 @@ def _disks_of(machine: MachineView, statuses: Mapping[str, NodeStatus]) -> tuple
 
 def _with_disks(state: State, reason: str, disks: Sequence[MachineDisk]) -> tuple[State, str]:
     """Explains the state of a machine's node by its disks, which the supervisor sees directly."""
-    for disk in disks:
-        if disk.state in (DiskStatus.FAILED, DiskStatus.FULL):
-            return (
-                State.DEGRADED if state is State.HEALTHY else state,
-                f"{disk.path}: {disk.reason}",
-            )
-    if state is State.HEALTHY and any(each.state is DiskStatus.REBUILDING for each in disks):
-        return State.DEGRADED, _REBUILDING
-    return state, reason
+    bad = next((it for it in disks if it.state in (DiskStatus.FAILED, DiskStatus.FULL)), None)
+    return state, reason if bad is None else f"{bad.path}: {bad.reason}"
 
 
-def _has_quorum(view: ClusterView) -> bool:
-    voters = [each for each in view.members if each.is_voter]
-    unreachable_count = sum(each.role == UNREACHABLE for each in voters)
-    return view.is_ready and bool(view.leader) and 2 * unreachable_count < max(1, len(voters))
-
-
-def _state_of(
-    name: str,
-    statuses: Mapping[str, NodeStatus],
-    member: MemberView | None,
-    problems: Sequence[Problem],
-) -> tuple[State, str]:
-    if name not in statuses:
+def _state_of(status: NodeStatus | None, own: Sequence[Problem]) -> tuple[State, str]:
+    """Returns the state of a node and its reason, given the node's problems and notices."""
+    if status is None:
+        if any(each.name == IN_MAINTENANCE for each in own):
+            return State.MAINTENANCE, "The node is down for maintenance."
         return State.UNREACHABLE, "The node is not responding."
-    status = statuses[name]
     if not is_fresh(status):
         return State.UNKNOWN, "The node responds, but has no recent status."
-    return _reported_state(name, status, member, problems)
-
-
-def _reported_state(
-    name: str, status: NodeStatus, member: MemberView | None, problems: Sequence[Problem]
-) -> tuple[State, str]:
-    for problem in problems:
-        if problem.node == name and problem.is_confirmed:
-            is_critical = problem.severity is Severity.CRITICAL
-            return State.CRITICAL if is_critical else State.DEGRADED, f"{problem.summary}."
-    for device in status.devices:
-        if device.state not in _WORKING_DEVICE_STATES:
-            return State.DEGRADED, f"Device {device.path} is not working."
-    if member is not None and member.role == UNREACHABLE:
-        return State.DEGRADED, "The node responds, but has no metadata connection."
-    for problem in problems:
-        if problem.node == name and problem.severity is Severity.CRITICAL:
-            return State.DEGRADED, f"{problem.summary}."
-    if status.repair is not None:
+    problems = [each for each in own if each.severity is not Severity.NOTICE]
+    if other := next((each for each in problems if each.name != REPLICAS_MISSING), None):
+        return _state_with(problems), f"{other.summary}."
+    if problems:
         return State.DEGRADED, _REBUILDING
     return (State.UNKNOWN, _COUNTING) if status.awaits_first_count else (State.HEALTHY, "")
+
+
+def _state_with(problems: Sequence[Problem]) -> State:
+    is_critical = any(it.is_confirmed and it.severity is Severity.CRITICAL for it in problems)
+    return State.CRITICAL if is_critical else State.DEGRADED
 
 
 def _node(
@@ -272,7 +278,7 @@ def _node(
 ) -> NodeOverview:
     domains = dict(each.partition("=")[::2] for each in record.location.split(","))
     is_in_maintenance = record.maintenance_until_ms > context.clock.wall_ms()
-    if state is State.UNREACHABLE or (member is not None and member.role == UNREACHABLE):
+    if status is None or (member is not None and member.role == UNREACHABLE):
         member = None
     node = NodeOverview(
         name=record.name,
@@ -304,16 +310,11 @@ def _node(
 
 
 def _region_state(
-    nodes: Sequence[NodeOverview],
-    problems: Sequence[Problem],
-    regions: Sequence[OtherRegionView],
-    missing_blobs: int,
+    nodes: Sequence[NodeOverview], problems: Sequence[Problem], notices: Sequence[Problem]
 ) -> State:
     states = {node.state for node in nodes}
-    severities = {each.severity for each in problems if each.is_confirmed}
-    if State.CRITICAL in states or Severity.CRITICAL in severities:
-        return State.CRITICAL
-    is_cut_off = any(each.state in _BROKEN_STREAM_STATES for each in regions)
-    if severities or is_cut_off or missing_blobs or states & {State.DEGRADED, State.UNREACHABLE}:
-        return State.DEGRADED
-    return State.UNKNOWN if State.UNKNOWN in states else State.HEALTHY
+    if problems:
+        return State.CRITICAL if State.CRITICAL in states else _state_with(problems)
+    if states - {State.HEALTHY, State.MAINTENANCE}:
+        return State.UNKNOWN
+    return State.MAINTENANCE if any(each.name in PLANNED for each in notices) else State.HEALTHY

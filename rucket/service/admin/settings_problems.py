@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.observe.problems.problem_rules import SETTINGS_DIFFER
+from rucket.observe.problems.runbooks import RUNBOOKS
 from rucket.ports.monitoring import Problem, Runbook, Severity
 from rucket.service.identity.namesakes import describe_namesake
 from rucket.service.settings_checks.settings_guard import guard_of
@@ -16,16 +18,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.service.settings_standing import Standing
 
-SETTINGS_DIFFER: Final = "RucketSettingsDiffer"
-
-_RUNBOOK: Final = Runbook(
-    (
-        "If the node's value is a mistake, correct the value and restart the node.",
-        "To change the setting everywhere, restart the other nodes one at a time with the value.",
-        "Never change a key that encrypts stored data. Give a new KMS key a new name.",
-    ),
-    "docs/guides/cluster.md#changing-shared-settings",
-)
+_RUNBOOK: Final = RUNBOOKS[SETTINGS_DIFFER]
 _NAMESAKE_RUNBOOK: Final = Runbook(
     ("Give the user a `canonical_id` or another name in the settings of every node, and restart.",),
     "docs/guides/permissions.md#reusing-the-name-of-a-configured-user",

@@ -20,10 +20,10 @@ _ROWS_PER_PAGE: Final = 500
 
 
 def read_extents(
-    snapshot: Snapshot, table: Table, position: bytes
+    snapshot: Snapshot, table: Table, position: bytes, stop: bytes | None = None
 ) -> tuple[list[Extent], bytes | None]:
     """Returns the extents in a page of rows, and the next position. Skips damaged rows."""
-    page = read_rows(snapshot, table, position, None, _ROWS_PER_PAGE)
+    page = read_rows(snapshot, table, position, stop, _ROWS_PER_PAGE)
     extents: list[Extent] = []
     for key, value in page.rows:
         with suppress(CorruptionError, UnknownFormatError):

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import AccessDenied, OperatingError
-from rucket.service.admin.overview import State, get_overview
+from rucket.service.admin.overview import get_overview, unchecked_nodes
 from rucket.service.admin.time_series import DEFAULT_RANGE, get_bucket_time_series, get_time_series
 from rucket.wire.admin.account_access import is_own_bucket, is_permitted, permitted_bucket
 from rucket.wire.admin.documents import json_response
@@ -46,18 +46,12 @@ async def _overview(context: GatewayContext, _request: Request) -> Response:
 @routes.add("GET /_admin/v1/problems", "admin:ListProblems")
 async def _problems(context: GatewayContext, _request: Request) -> Response:
     overview = await get_overview(context)
-    unresponsive_states = (State.UNREACHABLE, State.UNKNOWN)
-    unchecked = [
-        node.name
-        for node in overview.nodes
-        if node.state in unresponsive_states and node.started_ms is None
-    ]
     return json_response(
         {
             "state": overview.state,
             "problems": overview.problems,
             "notices": overview.notices,
-            "unchecked_nodes": unchecked,
+            "unchecked_nodes": unchecked_nodes(overview),
         }
     )
 

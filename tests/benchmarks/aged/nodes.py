@@ -107,6 +107,8 @@ class Node:
 def _is_done(job, since_ms):
     if job["state"] in ("elsewhere", "complete"):
         return True
+    if job["name"] == "scrub" and job.get("next_cycle_ms"):  # Its last cycle precedes a restart.
+        return True
     is_between_passes = job.get("progress") in (None, 0, 1)
     return (
         (job.get("last_success_ms") or 0) > since_ms

@@ -346,10 +346,10 @@ def test_a_cluster_backup_is_restored_into_another_deployment(cluster, tmp_path)
 
 
 @pytest.mark.slow
-def test_a_paused_job_is_listed_as_a_problem(stopped):
+def test_a_paused_job_is_listed_as_a_notice(stopped):
     rucket_output("admin", "job", "pause", "scrub", "-e", stopped.start().endpoint)
     # The test's machine can have problems of its own, such as a slow disk.
-    others = r"(?ms)^(?:PENDING|WARNING|CRITICAL): (?![^\n]*RucketJobHeld).*?\n\n"
+    others = r"(?ms)^(?:NOTICE|WARNING|CRITICAL): (?![^\n]*RucketJobHeld).*?\n\n|(?<=node )\S+"
 
     with Procedure("troubleshooting.md#listing-the-current-problems") as procedure:
         procedure.run(
@@ -444,7 +444,7 @@ def test_a_grant_of_a_lost_region_is_held_until_it_is_repeated(regions):
     lost.kill()
     other.stop()
     other.config["geo"] = {**regions.geo, "regions": regions.geo["regions"][1:]}
-    jobs = r"(?ms)^JOB .*?(?=^Job history)"
+    jobs = r"(?ms)^JOB .*?(?=^Job history)|(?<=history )\S+(?= changes-lost)"
 
     with Procedure("regions.md#grants-whose-earlier-changes-were-lost") as procedure:
         procedure.run("rucket admin job list", other.start(), repeats=True, varying=jobs)

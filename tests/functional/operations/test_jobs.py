@@ -40,6 +40,25 @@ def test_a_paused_job_stays_so_through_a_restart(tmp_path: Path) -> None:
         wait_until(lambda: _jobs(server).get("scrub", {}).get("state") == "paused")
         wait_until(lambda: 'rucket_job_paused{job="scrub"} 1.0' in server.metrics())
         table = _job(server, "list").splitlines()
-        assert table[0].split() == "JOB NODE STATE DONE LAST SUCCESS NEXT RUN LAST ERROR".split()
+        assert (
+            table[0].split()
+            == "JOB NODE STATE DONE LAST CYCLE RESULT NEXT CYCLE LAST ERROR".split()
+        )
         _job(server, "resume", "scrub")
         wait_until(lambda: _jobs(server)["scrub"]["state"] != "paused")
+
+
+def test_the_scrub_shows_its_real_cycle_after_a_restart(tmp_path: Path) -> None:
+    with RucketProcess(tmp_path / "server") as server:
+        first = wait_until(lambda: _jobs(server).get("scrub", {}).get("last_cycle"))
+        server.stop()
+        server.start()
+        wait_until(lambda: _jobs(server).get("scrub", {}).get("next_cycle_ms"))
+        jobs = _jobs(server)
+
+    scrub, garbage = jobs["scrub"], jobs["garbage"]
+    assert scrub["last_cycle"] == first == {**first, "result": "no damage found"}
+    assert scrub["last_success_ms"] == first["finished_ms"]
+    assert round((scrub["next_cycle_ms"] - first["finished_ms"]) / 86_400_000) == 7
+    assert scrub["next_run_ms"] == scrub["next_cycle_ms"]
+    assert (garbage["last_cycle"], garbage["is_scheduled"]) == (None, False)  # It has only polled.

@@ -36,17 +36,11 @@ MODES = pytest.mark.parametrize("mode", [EMBEDDED, DATABASE])
 
 _IMPORT = "import objects {other} --source-region eu-central-1 source:"
 _COMPLETED = {
-    "admin event discard TARGET --id ID": ["admin event discard TARGET --id {event_id}"],
     "admin session revoke --role-arn ARN": ["admin session revoke --role-arn {role_arn}"],
-    "admin quota set BUCKET": ["admin quota set BUCKET --objects 100"],
-    "admin replication status": ["admin replication status BUCKET"],
     "geo away REGION": ["geo away REGION --yes"],
-    "geo erase": ["geo erase BUCKET --yes"],
-    "geo resolve": ["geo resolve keep BUCKET --yes"],
     "import abandon BUCKET": [f"{_IMPORT}abandoned", "import abandon abandoned"],
-    "import objects": [f"{_IMPORT}imported --finish"],
 }
-"""The complete form of the commands that a step abbreviates, after any command that they need."""
+"""The form of some commands for this test's store, after any command that they need."""
 
 _TRUST = {
     "Version": "2012-10-17",
@@ -63,12 +57,12 @@ def recommended_commands(mode):
 
 
 def set_event_aside(server, receiver):
-    """Returns the ID of an event that the notification target has rejected."""
+    """Waits until the notification target has rejected an event."""
     client, receiver.statuses["rejected"] = client_of(server), 400
     notify(client, PLACEHOLDERS["TARGET"])
     client.put_object(Bucket="bucket", Key="rejected")
-    events = wait_until(lambda: json.loads(require(server, "admin event list -f json"))["events"])
-    return events[0]["id"]
+    wait_until(lambda: json.loads(require(server, "admin event list -f json"))["events"])
+    del receiver.statuses["rejected"]  # The recommended retry then ends the problem.
 
 
 @pytest.fixture
@@ -142,13 +136,13 @@ def test_every_recommended_command_succeeds(mode, postgres, stack, tmp_path):
     role = boto_client(server, "iam").create_role(
         RoleName="any", AssumeRolePolicyDocument=json.dumps(_TRUST)
     )
-    event_id = set_event_aside(server, receiver)
-    values = {"other": other.endpoint, "role_arn": role["Role"]["Arn"], "event_id": event_id}
+    set_event_aside(server, receiver)
+    values = {"other": other.endpoint, "role_arn": role["Role"]["Arn"]}
     require(server, "geo verify")
 
     commands = sorted(recommended_commands(mode) - OWN_TESTS)
-    for command in sorted(commands, key=lambda each: each.startswith("geo away")):
-        if command.startswith("geo away"):
+    for command in sorted(commands, key=lambda each: each == "geo away REGION"):
+        if command == "geo away REGION":
             other.stop()
         for line in _COMPLETED.get(command, [command]):
             output = require(server, line.format_map(values))

@@ -29,7 +29,9 @@ groups:
       description: All of its pods are Pending or deleted. If you removed the region, silence this alert for one day.
       runbook: docs/reference/alerts.md#rucketregionabsent
   - alert: RucketNodeDown
-    expr: up{job="rucket"} == 0
+    expr: |-
+      up{job="rucket"} == 0
+        unless on (region, node) label_replace(rucket_cluster_node_in_maintenance == 1, "node", "$1", "exported_node", "(.*)")
     for: 2m
     labels:
       severity: warning
@@ -37,6 +39,15 @@ groups:
       summary: Node {{ $labels.node }} of region {{ $labels.region }} is down
       description: Prometheus cannot scrape {{ $labels.instance }}.
       runbook: docs/reference/alerts.md#rucketnodedown
+  - alert: RucketSettingsDiffer
+    expr: rucket_settings_not_in_force > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} of region {{ $labels.region }} has settings that are not in force
+      description: Run `rucket admin problems` to see the settings. A node with a wrong value can stop serving.
+      runbook: docs/reference/alerts.md#rucketsettingsdiffer
   - alert: RucketProcessMissing
     expr: |-
       (label_replace(up{job="rucket"} == 1, "role", "gateway", "", "")
@@ -175,6 +186,22 @@ groups:
       summary: Node {{ $labels.node }} lacks a master key
       description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
       runbook: docs/reference/alerts.md#rucketmasterkeymissing
+  - alert: RucketJobPaused
+    expr: |-
+      max by (region, exported_job) (rucket_job_paused{exported_job=~"repair|absent-replicas|region-replication|region-refetch"}) > 0
+      or
+      max by (region, exported_job) (rucket_job_paused{exported_job=~"garbage|compaction|checkpoints"}) > 0
+      and on (region) (rucket_storage_data_directory_full > 0
+      or
+      rucket_storage_device_free_bytes
+        / (rucket_storage_device_free_bytes + rucket_storage_device_used_bytes) < 0.03
+        or rucket_storage_device_available_bytes == 0)
+    labels:
+      severity: warning
+    annotations:
+      summary: Job {{ $labels.exported_job }} in region {{ $labels.region }} is paused
+      description: The store cannot recover from a failure or free its disks until the job is resumed.
+      runbook: docs/reference/alerts.md#rucketjobpaused
   - alert: RucketJobHeld
     expr: |-
       rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished|placement-unsettled|repair-unfinished"} > 86400
@@ -282,7 +309,9 @@ groups:
       description: The node can reach only {{ $value }} of the voters. Without a majority, it returns status 503.
       runbook: docs/reference/alerts.md#rucketquorumoutofreach
   - alert: RucketVoterOutOfReach
-    expr: max by (region) (rucket_cluster_voters - rucket_cluster_voters_in_reach) > 0
+    expr: |-
+      max by (region) (rucket_cluster_voters - rucket_cluster_voters_in_reach) > 0
+      unless on (region) (rucket_cluster_node_in_maintenance == 1 and rucket_cluster_node_in_reach == 0)
     for: 1m
     labels:
       severity: warning
@@ -291,7 +320,9 @@ groups:
       description: 'Unreachable voters: {{ $value }}. The cluster tolerates fewer node failures until they return.'
       runbook: docs/reference/alerts.md#rucketvoteroutofreach
   - alert: RucketNodeOutOfReach
-    expr: count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
+    expr: |-
+      count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
+      unless on (region, exported_node) (rucket_cluster_node_in_maintenance == 1 and rucket_cluster_node_in_reach == 0)
     for: 1m
     labels:
       severity: warning
@@ -356,7 +387,9 @@ groups:
       description: Two nodes have different values of cluster.secret, cluster.peer_keys or cluster.peers, or another program is connecting to the port. The server log shows the remote address.
       runbook: docs/reference/alerts.md#rucketconnectionsrefused
   - alert: RucketReplicasMissing
-    expr: sum by (region) (rucket_repair_missing_blobs) > 0
+    expr: |-
+      sum by (region) (rucket_repair_missing_blobs) > 0
+      unless on (region) (rucket_cluster_node_in_maintenance == 1 and rucket_cluster_node_in_reach == 0)
     for: 1h
     labels:
       severity: warning
@@ -365,7 +398,9 @@ groups:
       description: Objects are under-replicated and tolerate fewer node failures.
       runbook: docs/reference/alerts.md#rucketreplicasmissing
   - alert: RucketRedundancyExhausted
-    expr: max by (region) (rucket_cluster_redundancy_exhausted) > 0
+    expr: |-
+      max by (region) (rucket_cluster_redundancy_exhausted) > 0
+      unless on (region) (rucket_cluster_node_in_maintenance == 1 and rucket_cluster_node_in_reach == 0)
     for: 15m
     labels:
       severity: warning
@@ -404,6 +439,41 @@ groups:
       summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
       description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
       runbook: docs/reference/alerts.md#rucketregionbehind
+  - alert: RucketRegionUnreachable
+    expr: max by (region, exported_region) (rucket_region_link_broken{state="unreachable"}) > 0
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.exported_region }} is unreachable from region {{ $labels.region }}
+      description: The region is down, or the link to it is cut. New objects have no replica there, and changes to buckets and identities get 503.
+      runbook: docs/reference/alerts.md#rucketregionunreachable
+  - alert: RucketRegionRefusesChanges
+    expr: max by (region, exported_region) (rucket_region_link_broken{state="refused"}) > 0
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.exported_region }} refuses replication from region {{ $labels.region }}
+      description: The region responds, but does not store the changes from this region.
+      runbook: docs/reference/alerts.md#rucketregionrefuseschanges
+  - alert: RucketRegionCatchingUp
+    expr: max by (region) (rucket_region_catching_up) > 0
+    for: 15m
+    labels:
+      severity: critical
+    annotations:
+      summary: Region {{ $labels.region }} does not serve clients yet
+      description: Requests get 503 until the region has caught up with the other regions.
+      runbook: docs/reference/alerts.md#rucketregioncatchingup
+  - alert: RucketSettingsConflict
+    expr: max by (region) (rucket_region_setting_conflicts) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.region }} has settings that were changed in two regions at once
+      description: 'Changes to buckets or identities that are not in force as they were requested: {{ $value }}.'
+      runbook: docs/reference/alerts.md#rucketsettingsconflict
   - alert: RucketRegionBlocksChanges
     expr: max by (region, exported_region) (rucket_region_blocks_changes) > 0
     for: 5m
@@ -667,6 +737,15 @@ groups:
       runbook: docs/reference/alerts.md#rucketimportblocksbucket
 - name: rucket-backups
   rules:
+  - alert: RucketBackupFailing
+    expr: rucket_job_held_seconds{exported_job="backup", reason="failing"} > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The scheduled backup of region {{ $labels.region }} is failing
+      description: The attempts on node {{ $labels.node }} have failed for {{ $value | humanizeDuration }}.
+      runbook: docs/reference/alerts.md#rucketbackupfailing
   - alert: RucketBackupOverdue
     expr: |-
       time() - (max by (region) (rucket_backup_last_completed_timestamp_seconds) > 0)

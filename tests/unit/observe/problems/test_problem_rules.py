@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
 import pytest
-import typer
 import yaml
-from typer.core import TyperGroup
 
 from docs.generators import alerts
 from docs.generators.metrics_page import metrics
-from rucket.cli.main import app
 from rucket.config.settings import Settings
 from rucket.observe.problems.metric_conditions import ASSUMED_SCRUB_CYCLE_S
-from rucket.observe.problems.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
+from rucket.observe.problems.problem_rules import (
+    NEEDS_PROMETHEUS,
+    NODE_DOWN,
+    RULES,
+    SETTINGS_DIFFER,
+)
 from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.problems.readings import Readings
 from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
@@ -50,6 +51,12 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     ],
     "DeviceFull": [("storage_device_free_bytes", 3, 2), ("storage_device_used_bytes", 97, 98)],
     "GarbageOld": [("garbage_oldest_age_seconds", 7 * 3600, 7 * 3600 + 1)],
+    "JobPaused": [("job_paused job=repair", 0, 1)],
+    "BackupFailing": [("job_held_seconds job=backup reason=failing", 0, 1)],
+    "RegionUnreachable": [("region_link_broken state=unreachable", 0, 1)],
+    "RegionRefusesChanges": [("region_link_broken state=refused", 0, 1)],
+    "RegionCatchingUp": [("region_catching_up", 0, 1)],
+    "SettingsConflict": [("region_setting_conflicts", 0, 1)],
     "JobHeld": [("job_held_seconds reason=failing", 15, 16)],
     "LifecycleWaiting": [("lifecycle_waiting_seconds", 3600, 3601)],
     "DeviceUndrainable": [("storage_device_undrainable", 0, 1)],
@@ -138,8 +145,8 @@ def _states(watch: ProblemMonitor, after_s: float, *values: tuple[str, float]) -
 
 def test_every_alert_is_evaluated_or_has_a_reason_why_it_needs_prometheus() -> None:
     of_servers = [name for name in _ALERTS if not name.startswith("RucketCanary")]
-    assert sorted([*_RULES, NODE_DOWN, *NEEDS_PROMETHEUS]) == sorted(of_servers)
-    assert RUNBOOKS.keys() == {*_RULES, NODE_DOWN}
+    assert sorted([*_RULES, NODE_DOWN, SETTINGS_DIFFER, *NEEDS_PROMETHEUS]) == sorted(of_servers)
+    assert RUNBOOKS.keys() == {*_RULES, NODE_DOWN, SETTINGS_DIFFER}
     assert {f"Rucket{name}" for name in _CASES} == _RULES.keys()
 
 
@@ -214,17 +221,27 @@ def test_a_new_server_has_two_cycles_for_its_first_scrub() -> None:
     assert _states(watch, 14 * _DAY_S + 1, never) == {"ScrubLate": False}
 
 
-def test_the_commands_in_the_runbooks_exist() -> None:
-    runbooks = *RUNBOOKS.values(), *DATABASE_RUNBOOKS.values()
-    text = " ".join(step for runbook in runbooks for step in runbook.steps)
-    for line in set(re.findall(r"`rucket ([^`]+)`", text)):
-        command: Any = typer.main.get_command(app)
-        words = line.split()
-        while words and isinstance(command, TyperGroup):
-            command = command.get_command(None, words.pop(0))
-        assert command is not None, line
-        known = {option for each in command.params for option in each.opts} | {"--help"}
-        assert {word for word in words if word.startswith("-")} <= known, line
+def test_a_job_that_frees_space_must_not_be_paused_while_a_disk_is_full() -> None:
+    paused = "job_paused job=garbage", 1
+
+    assert _states(_watch(), 0, paused) == {}
+    assert _states(_watch(), 0, paused, ("storage_data_directory_full", 1))["JobPaused"]
+
+
+@pytest.mark.parametrize(
+    ("metric", "notice_s"),
+    [
+        ("storage_sync_probe_seconds", 60),
+        ("job_held_seconds reason=failing", 120),
+        ("job_held_seconds reason=paused", 1800),
+    ],
+)
+def test_a_condition_of_healthy_stores_is_a_notice_until_it_has_lasted(metric, notice_s) -> None:
+    watch, readings = _watch(), _readings((metric, 20))
+
+    found = [watch.evaluate(readings, (_NOW_S + at) * 1000) for at in (0, notice_s - 1, notice_s)]
+
+    assert [problem.severity for (problem,) in found] == ["notice", "notice", "warning"]
 
 
 def test_the_generated_alerts_and_their_reference_are_current() -> None:

@@ -46,4 +46,4 @@ def test_different_root_keys_are_confirmed_once_no_node_has_restarted_recently()
 
 
 def test_the_root_key_of_an_earlier_release_is_not_compared():
-    assert _compare_root_keys(3_600_000, a=b"same", b=b"same", c=b"") == ()
+    assert _compare_root_keys(3_600_000, a=b"same", b=b"same", c=b"") == []

@@ -206,6 +206,49 @@ async def test_a_failed_device_shows_at_once_and_becomes_critical_with_its_alert
     assert await region.problems() == ["Device /data on node two is marked as failed"]
 
 
+@pytest.mark.parametrize(
+    ("metric", "labels"),
+    [
+        ("rucket_cluster_clock_deviation_seconds", {"node": "two"}),
+        ("rucket_job_paused", {"job": "repair"}),
+        ("rucket_encryption_missing_master_keys", {}),
+    ],
+)
+async def test_a_region_with_any_problem_is_not_healthy(tmp_path, metric, labels) -> None:
+    region = Region(tmp_path)
+    region.one.add(metric, 5, **labels)
+    region.advance()
+
+    response = await region.get("problems")
+
+    assert (response["state"], len(response["problems"])) == ("degraded", 1)
+
+
+async def test_a_brief_slowness_is_only_a_notice(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.one.add("rucket_cluster_node_slow", 1, node="two")
+    region.advance()
+
+    response = await region.get("problems")
+
+    assert (response["state"], response["problems"]) == ("healthy", [])
+    assert [each["summary"] for each in response["notices"]] == ["Node two is slow"]
+    assert region.one.files.status.read().problems == ()  # Release 0.7.0 knows no notices.
+
+
+async def test_a_lost_quorum_names_the_nodes_that_are_down(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+    region.two.monitoring = region.three.monitoring = _down
+    region.cluster.lost = "no majority"
+
+    cause, *symptoms = (await region.get("problems"))["problems"]
+
+    assert cause["summary"] == "The cluster has no leader, because the nodes three, two are down"
+    assert {each["cause"] for each in symptoms} == {cause["summary"]}
+    assert {"Node two is down", "Node three is down"} <= {each["summary"] for each in symptoms}
+
+
 async def test_a_missing_leader_is_reported_once_and_only_if_no_node_has_one(tmp_path) -> None:
     region = Region(tmp_path)
     for node in region.nodes:

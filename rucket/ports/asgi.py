@@ -53,6 +53,9 @@ ENDED_BARRIER: Final = "rucket.ended_barrier"
 USE_SMALL_BUFFERS: Final = "rucket.use_small_buffers"
 """The optional scope key for a function that makes the rest of the body arrive in small pieces."""
 
+SOCKET_BUFFER: Final = "rucket.socket_buffer"
+"""The optional scope key for the `SocketBuffer` of a request that has a body."""
+
 IS_RATE_LIMITED: Final = "rucket.is_rate_limited"
 """The scope key that the application sets if a rate limit has refused the request."""
 
@@ -160,3 +163,15 @@ class ImmediateResponder(Protocol):
 
 class ClientGoneError(OSError):
     """The client disconnected before it received the whole response."""
+
+
+class SocketBuffer(Protocol):
+    """The kernel's receive buffer for a client's connection."""
+
+    def excess_buffer_bytes(self) -> int:
+        """Returns how much more the client may already have sent than the bound would allow."""
+        ...
+
+    def set_buffer_bound(self, *, is_bounded: bool) -> None:
+        """Turns the bound on or off. The application must turn it off before the request ends."""
+        ...

@@ -204,7 +204,7 @@ class S3Application:
             if exchange.meter is not None:
                 exchange.meter.close()
                 # A limit's delay must not look like a slow server to alerts and background jobs.
-                exchange.started_s += exchange.meter.waited_s
+                exchange.started_s += exchange.meter.waits.waited_s
             if exchange.ticket is not None:
                 self._queue.leave(exchange.ticket)
             if exchange.memory is not None:
@@ -269,14 +269,21 @@ class S3Application:
     async def _apply_limits_to_response(
         self, exchange: Exchange, meter: RequestMeter, response: S3Response
     ) -> None:
-        exchange.turnaround_s = max(exchange.turnaround_s - meter.waited_s, 0.0)
-        exchange.incoming.pace = None  # A body that is only drained uses no allowance.
+        waits = meter.waits
+        exchange.turnaround_s = max(exchange.turnaround_s - waits.waited_s, 0.0)
+        exchange.incoming.meter = None  # A body that is only drained uses no allowance.
         if response.status != HTTPStatus.FORBIDDEN:
             meter.not_denied()
-        if meter.refused_by is not None:
-            self._metering.record_refusal(exchange, meter.refused_by)
+        if waits.refusal is None:
+            await meter.finish_upload()
+        meter.end_work()
+        if waits.refusal is not None:
             exchange.scope[IS_RATE_LIMITED] = True
-            exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
+            if waits.refusal.is_queue_full:
+                self._metering.record_flood(exchange, waits.refusal.turn)
+                exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
+            else:
+                exchange.incoming.assume_started()
         elif exchange.operation != LISTEN_OPERATION:
             await pace_response(exchange, meter, response)
 

@@ -26,6 +26,7 @@ _LIMITED_OPERATION: Final = "RateLimited"
 _UPLOAD: Final = re.compile(rb"PUT (/(?!_|minio/|v20180820/)[!-~]+) HTTP/1\.1\r\n")
 """Excludes the admin and S3 Control APIs, which have their own error formats."""
 
+_LENGTH: Final = re.compile(rb"\r\ncontent-length: *(\d{1,19})\r\n")
 _AUTHORIZATION: Final = b"\r\nauthorization: "
 _HEAD: Final = (
     "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/xml\r\nretry-after: 1\r\n"
@@ -76,7 +77,9 @@ class UploadRefusals:
         context = self._context
         if self._admission.is_refusing(credential, context.clock.monotonic_s()):
             operation, document = SHED_OPERATION, self._document
-        elif self._floods is not None and (error := self._floods.refusal(credential)):
+        elif self._floods is not None and (
+            error := self._floods.refusal(credential, _length_of(lowercase))
+        ):
             operation, document = _LIMITED_OPERATION, self._template_of(error)
         else:
             return None
@@ -104,3 +107,8 @@ class UploadRefusals:
 
     def _template_of(self, error: SlowDown) -> str:
         return render(error, "{resource}", "{request_id}", self._host_id).decode()
+
+
+def _length_of(lowercase_head: bytes) -> int:
+    length = _LENGTH.search(lowercase_head)
+    return 0 if length is None else int(length[1])

@@ -32,7 +32,7 @@ from rucket.wire.s3.authentication import authenticate
 from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
 from rucket.wire.s3.early_headers import early_headers
 from rucket.wire.s3.event_listening import LISTEN_OPERATION, listen
-from rucket.wire.s3.metering import COPY_SOURCE, Metering
+from rucket.wire.s3.metering import COPY_SOURCE, OBJECT_UPLOADS, Metering
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
 from rucket.wire.s3.objects.leading_slashes import SOURCE_HEADERS, resolve_request
 from rucket.wire.s3.objects.object_request import prefetch_rows, with_resolved_version
@@ -66,10 +66,6 @@ if TYPE_CHECKING:
     from rucket.wire.s3.request_audit import RequestAudit
 
 _EXPECTED_OWNER = "x-amz-expected-bucket-owner"
-_OBJECT_UPLOADS = frozenset({"PostObject", "PutObject", "UploadPart"})
-"""The upload operations. They are authorized a second time when they commit or when their multipart
-upload completes.
-"""
 
 
 def forget_attempt(exchange: Exchange, audit: RequestAudit | None) -> None:
@@ -154,7 +150,7 @@ class S3Requests:
             or COPY_SOURCE in headers
             or route.name == "PostObject"
         ):
-            self._metering.admit(exchange, requester, headers, route.name)
+            await self._metering.admit(exchange, requester, headers, route.name)
             if exchange.meter is not None:
                 context = exchange.meter.context_for(context)
         if method == "PUT" and exchange.ticket is not None and has_large_body(headers):
@@ -172,7 +168,8 @@ class S3Requests:
             authenticated.requester,
             checksum_covers_body=route.checksum_covers_body,
         )
-        if epoch and route.name not in _OBJECT_UPLOADS and isinstance(body, RequestBody):
+        # An upload is authorized a second time when it commits, or when its parts are completed.
+        if epoch and route.name not in OBJECT_UPLOADS and isinstance(body, RequestBody):
             reauthenticate = partial(
                 authenticate, context, signed, exchange.received_ms, exchange.host_bucket
             )
@@ -240,7 +237,7 @@ class S3Requests:
         exchange.bucket = target.bucket
         self._gate.require_open()
         context = self._context
-        self._metering.admit(exchange, ANONYMOUS, {}, WEBSITE_OPERATION)
+        await self._metering.admit(exchange, ANONYMOUS, {}, WEBSITE_OPERATION)
         request = request_of(
             self._context, exchange, target, NO_PARAMETERS, exchange.headers, ANONYMOUS, NO_BODY
         )
@@ -275,7 +272,7 @@ class S3Requests:
     ) -> S3Response:
         """Starts an event stream. Streams have their own limit, and do not count as in flight."""
         exchange.operation = LISTEN_OPERATION
-        self._metering.admit(exchange, signer, {}, LISTEN_OPERATION)
+        await self._metering.admit(exchange, signer, {}, LISTEN_OPERATION)
         if _EXPECTED_OWNER in exchange.headers:
             self._check_expected_owner(exchange.headers[_EXPECTED_OWNER], target)
         request = request_of(

@@ -49,6 +49,7 @@ class Load:
     method: str = "PUT"
     jitter_seed: int | None = None
     connection_count: int = 0
+    timeout_s: float = TIMEOUT_S
 
     def due_times_s(self) -> Iterator[float]:
         """Yield the time of each request at the offered rate, relative to the start."""
@@ -137,7 +138,7 @@ class _Client:
     async def _put(self, number: int, due_s: float) -> None:
         outcome = self._outcome
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(self._load.timeout_s):
                 status = await self._send(self._heads[number % KEY_COUNT])
         except (OSError, EOFError) as error:
             outcome.failures[type(error).__name__] += 1

@@ -34,6 +34,7 @@ LIMITS_PATH = f"/users/{LIMITED_USER}/rate-limits"
 SECOND_USER_PER_S = 100
 CONNECTION_COUNT = 16
 START_TIMEOUT_S = 120
+SDK_TIMEOUT_S = 30
 SMALL_BYTES = 4 * KIB
 SETTINGS: Settings = {"server": {"workers": 2}, "logging": {"log_requests": False}}
 
@@ -126,6 +127,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
             light = replace(small, method=case.method)
             usual = pool.submit(run, light).result()
             flood = _seeded(limited, case.size_bytes, options.seconds)
+            flood = replace(flood, timeout_s=SDK_TIMEOUT_S)  # Its requests wait for their turns.
             flood_per_s = OVERLOAD_FACTOR * case.allowed_per_s
             flood = replace(flood, method=case.method, rate_per_s=flood_per_s, jitter_seed=2)
             admin.change_setting(LIMITS_PATH, {case.limit: case.rate})

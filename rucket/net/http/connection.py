@@ -45,6 +45,7 @@ from rucket.net.http.response_head import (
     OPEN_HEAD_FILLER,
     render_response_head,
 )
+from rucket.net.http.socket_buffer import BoundedBuffer, excess_bytes
 from rucket.net.http.unread_input import has_unread_input
 from rucket.net.sockets.client_transports import close_transport, release_protocol
 from rucket.ports.asgi import (
@@ -53,6 +54,7 @@ from rucket.ports.asgi import (
     FALLBACK,
     IS_OVER_CONNECTION_LIMIT,
     KEEP_HEAD_OPEN,
+    SOCKET_BUFFER,
     TLS_VERSION,
     USE_SMALL_BUFFERS,
     ClientGoneError,
@@ -188,6 +190,7 @@ class Connection(asyncio.BufferedProtocol):
         self._partial_since_s = _NEVER_S
         self._stalled_since_s = _NEVER_S
         self._unsent_bytes = 0
+        self._bounded_buffer: BoundedBuffer | None = None
 
     # --- event loop callbacks
 
@@ -500,6 +503,7 @@ class Connection(asyncio.BufferedProtocol):
         scope = self._scope(head)
         if head.has_body:
             scope[USE_SMALL_BUFFERS] = self._begin_body(head).use_small_buffers
+            scope[SOCKET_BUFFER] = self
         if self._owner.immediate_responder is not None:
             scope[FALLBACK], self._fallback = self._fallback or Fallback.CONNECTION, None
             scope[ENDED_BARRIER] = self._ended_barrier
@@ -561,6 +565,26 @@ class Connection(asyncio.BufferedProtocol):
         # Do not read the body until the application requests it.
         self._stop_reading_body()
         return body
+
+    def excess_buffer_bytes(self) -> int:
+        """See `SocketBuffer.excess_buffer_bytes`."""
+        if self._transport.is_closing():
+            return 0
+        return excess_bytes(self._transport.get_extra_info("socket"))
+
+    def set_buffer_bound(self, *, is_bounded: bool) -> None:
+        """See `SocketBuffer.set_buffer_bound`."""
+        bounded, self._bounded_buffer = self._bounded_buffer, None
+        if self._transport.is_closing():  # Another connection may reuse the descriptor.
+            return
+        try:
+            if is_bounded:
+                sock = self._transport.get_extra_info("socket")
+                self._bounded_buffer = bounded or BoundedBuffer(sock)
+            elif bounded is not None:
+                bounded.restore()
+        except OSError:
+            self._keeps_alive = False  # A new connection has a buffer that can grow again.
 
     def _stop_reading_body(self) -> None:
         if not self._body.has_ended:

@@ -37,14 +37,14 @@ class RateLimitMetrics:
         )
         self._delay = counter(
             "rucket_rate_limit_delay_seconds_total",
-            "Time for which a rate limit delayed transfers, in seconds.",
+            "Time for which a rate limit delayed requests and transfers, in seconds.",
             "scope",
             "name",
             "limit",
         )
         self._last_reached = gauge(
             "rucket_rate_limit_last_reached_timestamp_seconds",
-            "Unix time at which a rate limit last refused a request or delayed a transfer.",
+            "Unix time at which a rate limit last refused or delayed a request.",
             "scope",
             "name",
             "limit",

@@ -37,6 +37,8 @@ class Limit(NamedTuple):
         name: The name of the bucket, the user or the account's root user.
         kind: The name of the field in `RateLimits`.
         key: Identifies the token bucket. It includes the rate, so a changed limit has no old debt.
+        follows_bucket: Whether the limit applies because of the request's bucket. Only requests
+            that are allowed in the bucket then count.
     """
 
     scope: str
@@ -44,6 +46,7 @@ class Limit(NamedTuple):
     kind: str
     rate: int
     key: int
+    follows_bucket: bool = False
 
 
 def applicable_limits(
@@ -52,28 +55,36 @@ def applicable_limits(
     """Returns the limits of a bucket, and of a requester's user and account.
 
     A service key counts as its owner, and a session counts as its creator. The account is the
-    account in which the requester acts.
+    account in which the requester acts. An anonymous request counts toward the account that owns
+    the bucket, or a tenant could escape its limits by making its buckets public.
     """
     limits = []
     if bucket is not None and (rates := rate_limits_of(bucket)) is not None:
-        limits += _limits(BUCKET, bucket.name, bucket.name, rates)
+        limits += _limits(BUCKET, bucket.name, bucket.name, rates, follows_bucket=True)
     if not requester.is_anonymous:
-        for scope, kind, user_id in (
+        subjects = [
             (USER, USER_RATE_LIMITS, _user_id(settings, snapshot, requester)),
             (ACCOUNT, ACCOUNT_RATE_LIMITS, requester.canonical_id),
-        ):
-            if (rates := kind.get(snapshot, user_id)) is not None:
-                limits += _limits(scope, user_id, _user_name(settings, snapshot, user_id), rates)
+        ]
+    else:
+        subjects = [] if bucket is None else [(ACCOUNT, ACCOUNT_RATE_LIMITS, bucket.owner_id)]
+    for scope, kind, user_id in subjects:
+        if (rates := kind.get(snapshot, user_id)) is not None:
+            name = _user_name(settings, snapshot, user_id)
+            limits += _limits(scope, user_id, name, rates, follows_bucket=requester.is_anonymous)
     return tuple(limits)
 
 
-def _limits(scope: str, subject_id: str, name: str, rates: RateLimits) -> list[Limit]:
+def _limits(
+    scope: str, subject_id: str, name: str, rates: RateLimits, *, follows_bucket: bool
+) -> list[Limit]:
     limits = []
     for kind, rate in msgspec.structs.asdict(rates).items():
         if rate is not None:
             text = f"{scope} {kind} {rate} {subject_id}"
             digest = hashlib.blake2b(text.encode(), digest_size=8).digest()
-            limits.append(Limit(scope, name, kind, rate, int.from_bytes(digest) or 1))
+            key = int.from_bytes(digest) or 1
+            limits.append(Limit(scope, name, kind, rate, key, follows_bucket))
     return limits
 
 

@@ -16,10 +16,10 @@ from rucket.model.errors import SlowDown
 from rucket.service.limits.applicable_limits import (
     READ_BYTES,
     READ_REQUESTS,
-    WRITE_REQUESTS,
     applicable_limits,
 )
 from rucket.service.limits.token_buckets import SET_SIZE_BYTES, TokenBuckets
+from rucket.service.limits.waiting_queues import WaitingQueues
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
 
@@ -33,12 +33,6 @@ if TYPE_CHECKING:
 
 BURST_S: Final = 1.0
 """A full token bucket holds the allowance for this time."""
-
-BACKLOG_S_MAX: Final = 10.0
-"""A new transfer is refused if it would wait longer. Clients time out after about a minute."""
-
-PACED_MAX: Final = 64
-"""A new transfer is refused while its limit is delaying this many transfers in the same process."""
 
 _ROUNDING_S: Final = 1e-4
 _CACHED_MAX: Final = 16_384
@@ -57,7 +51,7 @@ class LimitObserver(Protocol):
         ...
 
     def delayed(self, scope: str, name: str, kind: str, duration_s: float) -> None:
-        """Reports a time for which a limit has delayed a transfer."""
+        """Reports a time for which a limit has delayed a request."""
         ...
 
 
@@ -77,15 +71,15 @@ class SharedLimits(NamedTuple):
 
 
 class RateLimiter:
-    """Caches the limits that apply to requests, and counts the transfers that they delay.
+    """Caches the limits that apply to requests, and holds the requests that they delay.
 
     Args:
         shared: If None, the token buckets are private, and each request reads the epoch.
 
     Attributes:
         unlimited: The requests that have no limits, while `epoch_mark` equals `checked_mark`.
-        paced_counts: The number of this process's transfers that each limit has delayed, by key.
-        slotless_count: The number of paced transfers that have given up their admission slots.
+        slotless_count: The number of delayed requests that have given up their admission slots.
+        forwarded_copies: The number of each user's limited copies that run in other regions.
     """
 
     def __init__(self, context: ServiceContext, shared: SharedLimits | None = None) -> None:
@@ -96,8 +90,9 @@ class RateLimiter:
         self.buckets, self.epoch_mark, self._committed_mark, self.observer = shared
         self.checked_mark = _UNCHECKED
         self.unlimited: set[TenantKey] = set()
-        self.paced_counts: Counter[int] = Counter()
+        self.queues = WaitingQueues(context.tasks, context.clock)
         self.slotless_count = 0
+        self.forwarded_copies: Counter[str] = Counter()
         self._limited: dict[TenantKey, tuple[Limit, ...]] = {}
         self._epoch = 0
 
@@ -116,19 +111,15 @@ class RateLimiter:
             return ()
         return self._limited.get(key) or self._look_up(key, requester)
 
-    def has_tokens(self, limit: Limit, amount: int, now_s: float) -> bool:
-        """Returns whether a number of requests or bytes is within a limit at the moment."""
-        debt_s = self.buckets.debt_s(limit.key, now_s)
-        return debt_s + amount / limit.rate <= BURST_S + _ROUNDING_S
+    def wait_s(self, limit: Limit, amount: int, now_s: float) -> float:
+        """Returns the time until a number of requests or bytes is within a limit."""
+        wait_s = self.buckets.debt_s(limit.key, now_s) + amount / limit.rate - BURST_S
+        return wait_s if wait_s > _ROUNDING_S else 0.0
 
-    def refuses(self, limit: Limit, now_s: float) -> bool:
-        """Returns whether a limit refuses new requests at the moment."""
-        if limit.kind in {READ_REQUESTS, WRITE_REQUESTS}:
-            return not self.has_tokens(limit, 1, now_s)
-        return (
-            self.paced_counts[limit.key] >= PACED_MAX
-            or self.buckets.debt_s(limit.key, now_s) - BURST_S > BACKLOG_S_MAX
-        )
+    def report_delay(self, limit: Limit, duration_s: float) -> None:
+        """Reports that a limit has delayed a request."""
+        if self.observer is not None:
+            self.observer.delayed(limit.scope, limit.name, limit.kind, duration_s)
 
     def refusal(self, limit: Limit) -> SlowDown:
         """Reports that a limit has refused a request, and returns the error for the client."""
@@ -140,7 +131,7 @@ class RateLimiter:
         )
 
     def take(self, limit: Limit, amount: int, now_s: float) -> float:
-        """Charges requests or bytes to a limit, and returns the wait that the limit demands."""
+        """Charges or refunds requests or bytes, and returns the wait that the limit demands."""
         return self.buckets.take(limit.key, amount / limit.rate, now_s) - BURST_S
 
     def try_read(self, bucket_name: str | None, requester: Requester, size_bytes: int) -> bool:
@@ -148,7 +139,7 @@ class RateLimiter:
         amounts = {READ_REQUESTS: 1, READ_BYTES: size_bytes}
         limits = [each for each in self.limits_of(bucket_name, requester) if amounts.get(each.kind)]
         now_s = self.context.clock.monotonic_s()
-        if not all(self.has_tokens(each, amounts[each.kind], now_s) for each in limits):
+        if any(self.wait_s(each, amounts[each.kind], now_s) for each in limits):
             return False
         for limit in limits:
             self.take(limit, amounts[limit.kind], now_s)

@@ -2,111 +2,106 @@
 
 ::
 
-    admit ─┬─ charge the user and the account ─ authorized ─ charge the bucket ─ pace
-           └─ SlowDown
+    admit ── wait for the request limits ── authorized ── wait for the byte limits ── pace
+                      └─ SlowDown                                  └─ SlowDown
 
-Only `admit` refuses a request. It tests all limits before it charges any, so a refused request uses
-no allowance. The bucket is charged only after authorization, so a stranger cannot use its
-allowance. Requests that are between these two steps can exceed the bucket's limit. The bucket then
-has a debt, which later requests repay.
+A request pays the limits of its bucket before it is authorized, as a **deposit**. The deposit is
+refunded if the request is denied, and while the request waits for its client. A stranger therefore
+cannot use the bucket's allowance. Bytes are charged to the bucket only after authorization.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.limits.applicable_limits import (
-    BUCKET,
     READ_BYTES,
     READ_REQUESTS,
     WRITE_BYTES,
     WRITE_REQUESTS,
 )
 from rucket.service.limits.limited_memory import with_limited_memory
+from rucket.service.limits.pacer import Pacer
+from rucket.service.limits.request_waits import ClientTraits, RequestWaits
+from rucket.service.limits.turns import (
+    REQUEST_WAIT_S_MAX,
+    SMALL_BYTES_MAX,
+    ChargeTurn,
+    ForwardingTurn,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.model.errors import SlowDown
     from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
+    from rucket.ports.asgi import SocketBuffer
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
 
 _READ_ACTIONS: Final = ("s3:Get", "s3:List")
-_RECHECK_S: Final = 1.0
-_PIECES_PER_S: Final = 16
-_LARGE_BUFFERS_FROM_BYTES_PER_S: Final = 64 * 1024 * 1024
-"""Below this rate, a single large buffer would use too much of the allowance at once."""
+
+
+class MeteredRequest(NamedTuple):
+    """What a meter knows about its request.
+
+    Attributes:
+        is_object_upload: Whether the body is object data, as opposed to a document.
+        release_slot: Frees the request's admission slot, because the request waits or is refused.
+        use_small_buffers: Makes the request's body arrive in small pieces.
+    """
+
+    method: str
+    bucket_name: str | None
+    is_object_upload: bool
+    client: ClientTraits
+    release_slot: Callable[[], None]
+    use_small_buffers: Callable[[], None] | None
+    socket_buffer: SocketBuffer | None
 
 
 class RequestMeter:
-    """The charges of one request, even if the request is attempted twice. `close` must follow.
+    """The charges of one request, even if the request is attempted twice. `close` must follow."""
 
-    Args:
-        release_slot: Frees the request's admission slot, because the request waits or is refused.
-        use_small_buffers: Makes the request's body arrive in small pieces.
-
-    Attributes:
-        refused_by: The limit that has refused the request, if any.
-        waited_s: The time for which the limits have delayed the request.
-    """
-
-    def __init__(
-        self,
-        limiter: RateLimiter,
-        method: str,
-        bucket_name: str | None,
-        release_slot: Callable[[], None],
-        use_small_buffers: Callable[[], None] | None,
-    ) -> None:
+    def __init__(self, limiter: RateLimiter, request: MeteredRequest) -> None:
         self._limiter = limiter
         self._clock = limiter.context.clock
-        self._bucket_name = bucket_name
-        self._release_slot = release_slot
-        self._use_small_buffers = use_small_buffers
-        is_read = method in {"GET", "HEAD"}
-        self._request_kind = READ_REQUESTS if is_read else WRITE_REQUESTS
-        self._bytes_kind = {"GET": READ_BYTES, "PUT": WRITE_BYTES, "POST": WRITE_BYTES}.get(method)
+        self._request = request
+        self._request_kind = READ_REQUESTS if request.method in {"GET", "HEAD"} else WRITE_REQUESTS
         self._requester = ANONYMOUS
-        self._limits: tuple[Limit, ...] = ()
-        self._is_user_charged = self._is_authorized = self._is_slotless = False
-        self._is_owners_read = False
-        self._unpaced_bytes = self._prepaid_bytes = 0
-        self._delaying_keys: set[int] = set()
-        self.refused_by: Limit | None = None
-        self.waited_s = 0.0
+        self._is_admitted = self._is_authorized = self._is_owners_read = False
+        self._deposit: list[Limit] = []
+        self._is_deposit_paid = False
+        self._unpaced_bytes = self._remaining_bytes = 0
+        self._forwarding: ForwardingTurn | None = None
+        self.waits = RequestWaits(limiter, request.client, request.release_slot)
+        self._upload = Pacer(limiter, self.waits, request.use_small_buffers, request.socket_buffer)
+        self._download = Pacer(limiter, self.waits)  # It also paces the reads of a copy.
 
-    def admit(self, requester: Requester, source_bucket: str | None = None) -> None:
-        """Charges the request to its user and account, unless that has already happened.
-
-        Args:
-            source_bucket: The bucket from which the request copies data.
+    async def admit(self, requester: Requester) -> None:
+        """Waits for the request limits and charges them, unless that has already happened.
 
         Raises:
-            SlowDown: The request exceeds a limit.
+            SlowDown: The request has waited for too long, or its queue is full.
         """
-        limiter, now_s = self._limiter, self._clock.monotonic_s()
-        self._requester, self._limits = requester, limiter.limits_of(self._bucket_name, requester)
-        if self._is_user_charged or self._is_authorized:
-            return
-        counted = [each for each in self._limits if each.kind == self._request_kind]
-        paced = [each for each in self._limits if each.kind == self._bytes_kind]
-        if source_bucket is not None:
-            paced += self._limits_for(READ_BYTES, source_bucket)
-        for limit in counted + paced:
-            if limiter.refuses(limit, now_s):
-                raise self._refusal(limit)
-        is_slow = any(each.rate < _LARGE_BUFFERS_FROM_BYTES_PER_S for each in paced)
-        if is_slow and self._use_small_buffers is not None:
-            self._use_small_buffers()
-        self._is_user_charged = not requester.is_anonymous  # A form names its signer later.
-        for limit in counted:
-            if limit.scope != BUCKET:
-                limiter.take(limit, 1, now_s)
+        self._requester = requester
+        if not self._is_admitted:
+            self._is_admitted = True
+            await self._charge_request(self._request_limits)
+
+    async def start_form(self) -> None:
+        """Waits for the turn of an authorized form, whose file may have arrived with the fields."""
+        await self.before_receiving(0, self._remaining_bytes)
+        await self.finish_upload()
+
+    def admit_forwarded(self, requester: Requester) -> None:
+        """Starts to meter a copy that another region has already counted as a request."""
+        self._requester, self._is_admitted = requester, True
 
     def access_allowed(self, access: Access, bucket: BucketInfo) -> None:
         """Calls `authorized`, unless a write request has only been allowed to read.
@@ -115,119 +110,144 @@ class RequestMeter:
         """
         if self._request_kind == READ_REQUESTS or not access.action.startswith(_READ_ACTIONS):
             self.authorized(bucket.name)
-        elif bucket.name == self._bucket_name:
+        elif bucket.name == self._request.bucket_name:
             self._is_owners_read = access.requester.canonical_id == bucket.owner_id
 
     def not_denied(self) -> None:
         """Charges the owner's write request that only had to read, such as for a missing key."""
         if self._is_owners_read:
-            self.authorized(self._bucket_name)
+            self.authorized(self._request.bucket_name)
 
     def authorized(self, bucket_name: str | None) -> None:
         """Charges the request to its bucket, once it is allowed there. Any thread may call this."""
-        if self._is_authorized or bucket_name != self._bucket_name:
-            return
-        self._is_authorized = True
-        for limit in self._limits:
-            if limit.scope == BUCKET and limit.kind == self._request_kind:
-                self._limiter.take(limit, 1, self._clock.monotonic_s())
-
-    @property
-    def piece_size_bytes(self) -> int | None:
-        """The amount of data to transfer between waits, or None if no limit covers the data."""
-        rates = [each.rate for each in self._limits if each.kind == self._bytes_kind]
-        return max(min(rates) // _PIECES_PER_S, 1) if rates else None
+        if not self._is_authorized and bucket_name == self._request.bucket_name:
+            self._is_authorized = True
+            self._set_deposit(is_paid=True)
 
     def context_for(self, context: ServiceContext) -> ServiceContext:
         """Returns the context for the operation, which has less memory if its data is paced."""
-        is_paced = self._bytes_kind == WRITE_BYTES and self.piece_size_bytes is not None
-        return context.singleton(with_limited_memory) if is_paced else context
+        request = self._request
+        if request.method in {"PUT", "POST"} and self._limits(WRITE_BYTES, request.bucket_name):
+            return context.singleton(with_limited_memory)
+        return context
 
-    async def pace_upload(self, size_bytes: int, remaining_bytes: int = 0) -> None:
+    async def before_receiving(self, received_bytes: int, remaining_bytes: int) -> None:
+        """Waits until the next part of the body may be read.
+
+        Args:
+            remaining_bytes: The amount of data that the client has announced but not yet sent.
+
+        Raises:
+            SlowDown: An upload has waited for too long, or its queue is full.
+        """
+        if not self._is_authorized:
+            self._set_deposit(is_paid=False)
+        elif self._request.is_object_upload and not self._upload.has_started:
+            is_unsized = remaining_bytes <= 0 and received_bytes > SMALL_BYTES_MAX
+            size_bytes = math.inf if is_unsized else self._unpaced_bytes + remaining_bytes
+            await self._upload.start(self._upload_limits, self._requester, size_bytes)
+
+    async def pace_upload(self, size_bytes: int, remaining_bytes: int, *, has_ended: bool) -> None:
         """Waits until received data is within the limits.
 
         Data that precedes the authorization, such as the start of a form, is charged afterwards.
 
-        Each charge covers a whole piece if the body is that long. Uploads that alternated after
-        every buffer would all end together, and storing them in a burst would delay other users.
-
-        Args:
-            remaining_bytes: The amount of data that the client has announced but not yet sent.
+        Raises:
+            SlowDown: The request has had to pay its deposit again, and has been refused.
         """
-        limits = self._limiter.limits_of(self._bucket_name, self._requester)
-        if limits != self._limits:
-            self._limits, self._prepaid_bytes = limits, 0
-        covered_bytes = min(size_bytes, self._prepaid_bytes)
-        self._prepaid_bytes -= covered_bytes
-        self._unpaced_bytes += size_bytes - covered_bytes
-        if self._is_authorized and self._unpaced_bytes:
-            rest_of_piece_bytes = (self.piece_size_bytes or 0) - self._unpaced_bytes
-            self._prepaid_bytes = max(min(remaining_bytes, rest_of_piece_bytes), 0)
-            size_bytes, self._unpaced_bytes = self._unpaced_bytes + self._prepaid_bytes, 0
-            await self._pace(size_bytes, lambda: self._limits_for(WRITE_BYTES, self._bucket_name))
+        self._unpaced_bytes += size_bytes
+        self._remaining_bytes = remaining_bytes
+        if self._is_authorized:
+            await self.finish_upload()
+        elif has_ended and self._deposit:
+            await self._charge_request(partial(self._request_limits, is_deposit_only=True))
 
-    async def pace_download(self, size_bytes: int) -> None:
-        """Waits until data may be sent."""
-        bucket_name = self._bucket_name if self._is_authorized else None
-        self._limits = self._limiter.limits_of(self._bucket_name, self._requester)
-        await self._pace(size_bytes, lambda: self._limits_for(READ_BYTES, bucket_name))
+    async def finish_upload(self) -> None:
+        """Waits until all data that has been received is within the limits."""
+        size_bytes, self._unpaced_bytes = self._unpaced_bytes, 0
+        if size_bytes:
+            await self._upload.pace_all(
+                self._upload_limits, self._requester, size_bytes, self._remaining_bytes
+            )
+
+    def try_start_download(self, size_bytes: int) -> bool:
+        """Returns whether an object may be opened now. If not, call `start_download`."""
+        return self._download.try_start(self._download_limits, self._requester, size_bytes)
+
+    async def start_download(self, size_bytes: int) -> None:
+        """Waits until an object may be opened.
+
+        Raises:
+            SlowDown: The download has waited for too long, or its queue is full.
+        """
+        await self._download.start(self._download_limits, self._requester, size_bytes)
+
+    @property
+    def is_download_limited(self) -> bool:
+        """Whether a byte limit covers the response."""
+        return bool(self._download_limits())
+
+    async def pace_download(self, size_bytes: int, remaining_bytes: int) -> int:
+        """Waits until some of `size_bytes` may be sent, and returns how many."""
+        return await self._download.pace(
+            self._download_limits, self._requester, size_bytes, remaining_bytes
+        )
 
     async def pace_copy(self, source_bucket: str, size_bytes: int, *, is_written: bool) -> None:
         """Waits until data that an authorized copy has read is within the limits."""
+        find_limits = partial(self._copy_limits, source_bucket, is_written=is_written)
+        await self._download.pace_all(find_limits, self._requester, size_bytes, 0)
 
-        def find_limits() -> list[Limit]:
-            writes = self._limits_for(WRITE_BYTES, self._bucket_name) if is_written else []
-            return self._limits_for(READ_BYTES, source_bucket) + writes
+    async def start_forwarded_copy(self, source_bucket: str) -> None:
+        """Waits until a copy may be forwarded to the region that will pace it."""
+        if self._forwarding is None:
+            self._forwarding = await self.waits.await_turn(
+                partial(self._copy_limits, source_bucket, is_written=True),
+                partial(ForwardingTurn, self._limiter, requester=self._requester),
+            )
 
-        await self._pace(size_bytes, find_limits)
+    def end_work(self) -> None:
+        """Frees what the request no longer needs while its response is sent."""
+        self._set_deposit(is_paid=self._is_authorized)
+        self._upload.close()
 
     def close(self) -> None:
         """Ends the request."""
-        limiter = self._limiter
-        if self._unpaced_bytes and self.refused_by is None:
-            for limit in self._limits:
-                if limit.kind == WRITE_BYTES and (self._is_authorized or limit.scope != BUCKET):
-                    limiter.take(limit, self._unpaced_bytes, self._clock.monotonic_s())
-        limiter.slotless_count -= self._is_slotless
-        for key in self._delaying_keys:
-            limiter.paced_counts[key] -= 1
-            if not limiter.paced_counts[key]:
-                del limiter.paced_counts[key]
+        self.end_work()
+        self._download.close()
+        self.waits.close()
+        if self._forwarding is not None:
+            self._forwarding.end()
 
-    def _limits_for(self, kind: str, bucket_name: str | None) -> list[Limit]:
+    async def _charge_request(self, find_limits: Callable[[], list[Limit]]) -> None:
+        def create_turn(limits: list[Limit]) -> ChargeTurn:
+            return ChargeTurn(self._limiter, limits, self._requester, 1, REQUEST_WAIT_S_MAX)
+
+        if turn := await self.waits.await_turn(find_limits, create_turn):
+            self._deposit = [each for each in turn.limits if each.follows_bucket]
+            self._is_deposit_paid = True
+            await self.waits.sleep_until(turn.due_s, turn.limit, find_limits)
+
+    def _set_deposit(self, *, is_paid: bool) -> None:
+        if is_paid != self._is_deposit_paid:
+            self._is_deposit_paid = is_paid
+            for limit in self._deposit:
+                self._limiter.take(limit, 1 if is_paid else -1, self._clock.monotonic_s())
+
+    def _request_limits(self, *, is_deposit_only: bool = False) -> list[Limit]:
+        limits = self._limits(self._request_kind, self._request.bucket_name)
+        return [each for each in limits if each.follows_bucket or not is_deposit_only]
+
+    def _upload_limits(self) -> list[Limit]:
+        return self._limits(WRITE_BYTES, self._request.bucket_name if self._is_authorized else None)
+
+    def _download_limits(self) -> list[Limit]:
+        return self._limits(READ_BYTES, self._request.bucket_name if self._is_authorized else None)
+
+    def _copy_limits(self, source_bucket: str, *, is_written: bool) -> list[Limit]:
+        writes = self._limits(WRITE_BYTES, self._request.bucket_name) if is_written else []
+        return self._limits(READ_BYTES, source_bucket) + writes
+
+    def _limits(self, kind: str, bucket_name: str | None) -> list[Limit]:
         limits = self._limiter.limits_of(bucket_name, self._requester)
         return [each for each in limits if each.kind == kind]
-
-    async def _pace(self, size_bytes: int, find_limits: Callable[[], list[Limit]]) -> None:
-        limiter, now_s = self._limiter, self._clock.monotonic_s()
-        waits = [(limiter.take(each, size_bytes, now_s), each) for each in find_limits()]
-        remaining_s, limit = max(waits, default=(0.0, None))
-        if limit is None or remaining_s <= 0 or not size_bytes:
-            return
-        self._begin_waiting(limit)
-        while remaining_s > 0 and limit in find_limits():
-            step_s = min(remaining_s, _RECHECK_S)
-            if limiter.observer is not None:
-                limiter.observer.delayed(limit.scope, limit.name, limit.kind, step_s)
-            await limiter.context.tasks.sleep(step_s)
-            remaining_s -= step_s
-            self.waited_s += step_s
-
-    def _begin_waiting(self, limit: Limit) -> None:
-        limiter = self._limiter
-        if limit.key not in self._delaying_keys:
-            self._delaying_keys.add(limit.key)
-            limiter.paced_counts[limit.key] += 1
-        if self._use_small_buffers is not None:
-            self._use_small_buffers()
-        # Transfers without a slot still hold buffers, so their number is limited too.
-        slotless_max = limiter.context.settings.requests_in_flight_max
-        if not self._is_slotless and limiter.slotless_count < slotless_max:
-            self._is_slotless = True
-            limiter.slotless_count += 1
-            self._release_slot()
-
-    def _refusal(self, limit: Limit) -> SlowDown:
-        self.refused_by = limit
-        self._release_slot()  # Draining the body can take seconds.
-        return self._limiter.refusal(limit)

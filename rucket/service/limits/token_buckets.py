@@ -49,7 +49,10 @@ class TokenBuckets:
         return 0.0 if slot is None else max(self._full_at_s[slot] - now_s, 0.0)
 
     def take(self, key: int, cost_s: float, now_s: float) -> float:
-        """Takes tokens, even if the token bucket is empty, and returns the new debt."""
+        """Takes tokens, even from an empty token bucket, and returns the new debt.
+
+        A negative cost returns tokens.
+        """
         slot, full_at_s = self._find(key), self._full_at_s
         if slot is None:
             slot = min(self._slots_for(key), key=full_at_s.__getitem__)

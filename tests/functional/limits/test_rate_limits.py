@@ -53,16 +53,27 @@ def test_all_gateways_share_one_allowance(server, method, kind):
     succeed(server, "PUT", LIMITS.format(kind), {f"{kind}_requests_per_s": 5})
     succeed(server, "GET", LIMITS.format(kind))
     started_s = time.perf_counter()
-    statuses = Counter(send(server, method, f"/{kind}/key", body).status for _ in range(60))
-    assert 5 <= statuses[200] <= 5 * (1 + time.perf_counter() - started_s) + 1
-    assert statuses[200] + statuses[503] == 60
+    statuses = Counter(send(server, method, f"/{kind}/key", body).status for _ in range(15))
+    assert statuses == {200: 15}
+    assert statuses[200] <= 5 * (1 + time.perf_counter() - started_s) + 1
+
+
+def test_a_crowd_above_a_limit_is_refused_and_reported(server):
+    succeed(server, "PUT", "/crowd")
+    succeed(server, "PUT", LIMITS.format("crowd"), {"write_requests_per_s": 1})
+    with ExitStack() as stack:
+        clients = [
+            stack.enter_context(RawClient(server.endpoint, server.region, ROOT)) for _ in range(60)
+        ]
+        for client in clients:
+            client.send("PUT", "/crowd/key", {}, b"data")
+        assert {client.receive().status for client in clients} == {200, 503}
 
     def is_reported():
         limits = json.loads(send(server, "GET", "/_admin/v1/reached-limits").body)["limits"]
-        return any(each["name"] == kind and each["refused_requests"] for each in limits)
+        return any(each["name"] == "crowd" and each["refused_requests"] for each in limits)
 
-    if statuses[503] and kind == "write":
-        wait_until(is_reported, "the report of the limit", 120)
+    wait_until(is_reported, "the report of the limit", 120)
 
 
 def test_transfers_are_paced(server):
@@ -93,13 +104,13 @@ def test_an_account_quota_covers_all_buckets(server):
 
 
 @pytest.mark.parametrize("server", ["server"], indirect=True)
-def test_a_debt_outlives_the_gateways(server):
-    succeed(server, "PUT", "/debt")
-    succeed(server, "PUT", LIMITS.format("debt"), {"write_bytes_per_s": 1})
+def test_the_place_of_an_upload_is_free_after_its_gateway_is_killed(server):
+    succeed(server, "PUT", "/killed")
+    succeed(server, "PUT", LIMITS.format("killed"), {"write_bytes_per_s": 20_000})
     with RawClient(server.endpoint, server.region, ROOT) as client:
-        client.send("PUT", "/debt/key", {}, bytes(10_000))
-        wait_until(lambda: 'name="debt"' in server.metrics(), "the delay", 120)
+        client.send("PUT", "/killed/key", {}, bytes(MIB))
+        wait_until(lambda: 'name="killed"' in server.metrics(), "the delay", 120)
         for pid in server.pids("gateway"):
             os.kill(pid, signal.SIGKILL)
-    succeed(server, "GET", "/debt")
-    assert send(server, "PUT", "/debt/key", b"data").code == "SlowDown"
+    succeed(server, "GET", "/killed")
+    assert send(server, "PUT", "/killed/key", bytes(20_000)).status == 200

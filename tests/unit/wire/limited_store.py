@@ -1,6 +1,10 @@
-"""A store for tests of rate limits. Its clock moves only when a test or a transfer waits."""
+"""A store for tests of rate limits. Its clock moves only when all requests are waiting."""
 
 import asyncio
+import heapq
+import itertools
+import json
+import math
 from collections import Counter
 from dataclasses import replace
 
@@ -22,23 +26,59 @@ from tests.unit.wire.app_setting import Records
 
 KIB, MIB = 1024, 1024 * 1024
 OK, DENIED, SLOW_DOWN = 200, 403, 503
+WAITED = "waited"
 
 
 class ClockTasks(AsyncioTasks):
-    """Moves the clock instead of sleeping. A sleep does not end while `may_wake` is clear."""
+    """Moves the clock to the next timer once no task can run. Blocking work runs in its task."""
 
     def __init__(self, clock):
-        super().__init__(thread_count=2)
-        self.clock, self.may_wake, self.sleeper_count = clock, asyncio.Event(), 0
-        self.may_wake.set()
+        super().__init__(thread_count=1)
+        self.clock, self._timers, self._numbers = clock, [], itertools.count()
+        self._is_advancing = False
+        del self.within  # The base class shadows the method.
 
     async def sleep(self, seconds):
-        if seconds:
-            self.sleeper_count += 1
-            await self.may_wake.wait()
-            self.sleeper_count -= 1
-            self.clock.now_ms += round(seconds * 1000)
-        await asyncio.sleep(0)
+        if not seconds:
+            return await asyncio.sleep(0)
+        wake_up = asyncio.get_running_loop().create_future()
+        self._call_later(seconds, wake_up, lambda: wake_up.set_result(None))
+        return await wake_up
+
+    async def within(self, seconds, awaitable):
+        ended = asyncio.get_running_loop().create_future()
+        try:
+            async with asyncio.timeout(None) as timeout:
+                self._call_later(seconds, ended, lambda: timeout.reschedule(0))
+                return await awaitable
+        finally:
+            ended.cancel()
+
+    async def run_blocking(self, work, *arguments):
+        return work(*arguments)
+
+    async def run_on_device(self, _device, work, *arguments):
+        return work(*arguments)
+
+    run_cacheable_on_device = run_on_device
+
+    def _call_later(self, seconds, unless_done, call):
+        due_ms = self.clock.now_ms + math.ceil(seconds * 1000 - 0.01)
+        heapq.heappush(self._timers, (due_ms, next(self._numbers), unless_done, call))
+        if not self._is_advancing:
+            self._is_advancing = True
+            asyncio.get_running_loop().call_soon(self._advance)
+
+    def _advance(self):
+        loop = asyncio.get_running_loop()
+        while self._timers and not loop._ready:
+            due_ms, _, unless_done, call = heapq.heappop(self._timers)
+            if not unless_done.done():
+                self.clock.now_ms = max(self.clock.now_ms, due_ms)
+                call()
+        self._is_advancing = bool(self._timers)
+        if self._is_advancing:
+            loop.call_soon(self._advance)
 
 
 class Store:
@@ -48,13 +88,14 @@ class Store:
         self.node = node = Node(replace(SETTINGS, **settings))
         versions = RowVersions(bytearray(SIZE_BYTES))
         self.clock, self.tasks, self.reached = node.clock, ClockTasks(node.clock), Counter()
+        self.delaying = set()
         self.context = node.gateway = replace(
             node.gateway,
             commits=FakeCommits(ChangeTrackingIndex(node.index, versions), node.clock),
             index=CachingIndexReader(node.index, versions),
             tasks=self.tasks,
         )
-        buckets, self.records = TokenBuckets(bytearray(4 * SET_SIZE_BYTES)), Records()
+        buckets, self.records = TokenBuckets(bytearray(64 * SET_SIZE_BYTES)), Records()
         shared = build_shared_limits(versions, node.clock)._replace(buckets=buckets, observer=self)
         self.gateways = [make_app(self.context, self.records, shared_limits=shared) for _ in "ab"]
         self.root, self.alice, self.bob, self.nobody = (
@@ -62,18 +103,25 @@ class Store:
         )
 
     async def __aenter__(self):
+        self._earlier_tasks = asyncio.all_tasks()
         assert await statuses(self.alice, 1, "PUT", "/bucket") == [OK]
         assert await statuses(self.alice, 1, "PUT", "/bucket/key", b"data") == [OK]
         return self
 
     async def __aexit__(self, *_):
+        unfinished = asyncio.all_tasks() - self._earlier_tasks
+        for task in unfinished:
+            task.cancel()
+        await asyncio.gather(*unfinished, return_exceptions=True)
+        for gateway in self.gateways:
+            assert (gateway._limiter.slotless_count, gateway._limiter.queues._queues) == (0, {})
         assert not self.records.crashes
 
     def refused(self, scope, name, kind):
         self.reached[scope, name, kind] += 1
 
-    def delayed(self, *_):
-        """The tests measure delays with the clock."""
+    def delayed(self, scope, name, kind, _duration_s):
+        self.delaying.add((scope, name, kind))
 
     async def limit_bucket(self, name="bucket", **rates):
         bucket = self.context.index.read(lambda snapshot: existing_bucket(snapshot, name))
@@ -91,10 +139,28 @@ class Store:
         assert self.response.status < 300, self.response.body
         return (self.clock.now_ms - started_ms) / 1000
 
-    async def await_sleepers(self, count):
-        async with asyncio.timeout(60):
-            while self.tasks.sleeper_count < count:
-                await asyncio.sleep(0.001)
+    async def outcomes(self, client, count, method="GET", target="/bucket/key", *rest):
+        """Like `statuses`, but returns `WAITED` for a request that was served after a delay."""
+        results = [await self.timed(client, method, target, *rest) for _ in range(count)]
+        return [WAITED if wait_s and status != SLOW_DOWN else status for status, wait_s in results]
+
+    async def crowd(self, client, count, method="GET", target="/bucket/key", *rest):
+        """Sends requests at once, and returns their statuses and durations."""
+        requests = (self.timed(client, method, target, *rest) for _ in range(count))
+        return await asyncio.gather(*requests)
+
+    async def publish(self):
+        """Lets everyone read and write the objects of the bucket."""
+        actions, resource = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"], "bucket/*"
+        grant = {"Effect": "Allow", "Principal": "*", "Action": actions}
+        policy = json.dumps({"Statement": grant | {"Resource": f"arn:aws:s3:::{resource}"}})
+        await self.duration_s(self.alice, "PUT", "/bucket?policy", policy.encode())
+
+    async def timed(self, client, *request):
+        """Returns the status and the duration of a request."""
+        started_ms = self.clock.now_ms
+        status = (await client.request(*request)).status
+        return status, (self.clock.now_ms - started_ms) / 1000
 
 
 async def statuses(client, count, method="GET", target="/bucket/key", *rest):

@@ -1,4 +1,4 @@
-"""Rate limits, as clients see them. The clock moves only when a test or a paced transfer waits."""
+"""Rate limits, as clients see them. The clock moves only when all requests are waiting."""
 
 import asyncio
 import base64
@@ -15,14 +15,13 @@ from rucket.net.http.request_body import SMALL_BUFFER_BYTES, SizedBody
 from rucket.net.http.response_head import render_response_head
 from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.service.geo.requests.bucket_placement import PlacementChange, set_bucket_placement
-from rucket.service.limits.rate_limiter import PACED_MAX
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.in_process_client import HOST, Client, Transfer
 from tests.unit.wire.form_parts import FILE, HEADERS, field
 from tests.unit.wire.key_callers import Caller
-from tests.unit.wire.limited_store import DENIED, KIB, MIB, OK, SLOW_DOWN, Store, statuses
+from tests.unit.wire.limited_store import DENIED, KIB, MIB, OK, SLOW_DOWN, WAITED, Store
 from tests.unit.wire.user_below import user_below
 
 PUBLIC = json.dumps(
@@ -51,22 +50,22 @@ async def test_the_gateways_share_one_allowance_that_time_refills():
     async with Store() as store:
         await store.limit_bucket(read_requests_per_s=4)
         other = Client(store.gateways[1], ALICE)
-        assert await statuses(store.alice, 2) + await statuses(other, 2) == [OK] * 4
-        refusal = await other.request("GET", "/bucket/key")
-        assert (refusal.error_code, refusal.headers["retry-after"]) == ("SlowDown", "1")
-        assert await statuses(store.alice, 1, "PUT") == [OK]
+        assert await store.outcomes(store.alice, 2) + await store.outcomes(other, 2) == [OK] * 4
+        assert await store.timed(other, "GET", "/bucket/key") == (OK, pytest.approx(0.25, 0.01))
+        assert await store.outcomes(store.alice, 1, "PUT") == [OK]
         store.clock.now_ms += 500
-        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
-        assert store.reached == {("bucket", "bucket", "read_requests_per_s"): 2}
+        assert await store.outcomes(store.alice, 3) == [OK, OK, WAITED]
+        assert store.delaying == {("bucket", "bucket", "read_requests_per_s")}
+        assert not store.reached
 
 
 async def test_a_changed_limit_applies_to_the_next_request():
     async with Store() as store:
-        assert await statuses(store.alice, 3) == [OK] * 3
+        assert await store.outcomes(store.alice, 3) == [OK] * 3
         await store.limit_bucket(read_requests_per_s=1)
-        assert await statuses(store.alice, 2) == [OK, SLOW_DOWN]
+        assert await store.outcomes(store.alice, 2) == [OK, WAITED]
         await store.limit_bucket()
-        assert await statuses(store.alice, 3) == [OK] * 3
+        assert await store.outcomes(store.alice, 3) == [OK] * 3
 
 
 async def test_strangers_use_no_allowance():
@@ -77,14 +76,16 @@ async def test_strangers_use_no_allowance():
         await store.limit(ACCOUNT_RATE_LIMITS, **rates)
         impostor = Client(store.gateways[0], replace(ALICE, secret_access_key="wrong"))
         for stranger in (store.bob, store.nobody, impostor):
-            assert await statuses(stranger, 2) == [DENIED] * 2
-            assert await statuses(stranger, 2, "PUT", "/bucket/key", bytes(MIB)) == [DENIED] * 2
+            assert await store.outcomes(stranger, 2) == [DENIED] * 2
+            assert (
+                await store.outcomes(stranger, 2, "PUT", "/bucket/key", bytes(MIB)) == [DENIED] * 2
+            )
         deletion = b"<Delete><Object><Key>key</Key></Object></Delete>"
         md5 = {"content-md5": base64.b64encode(hashlib.md5(deletion).digest()).decode()}
-        await statuses(store.bob, 2, "POST", "/bucket?delete", deletion, md5)
+        await store.outcomes(store.bob, 2, "POST", "/bucket?delete", deletion, md5)
         for refused in (form(secret="wrong"), form(expiration="2001-01-01T00:00:00Z")):
-            assert await statuses(store.nobody, 2, *refused) == [DENIED] * 2
-        assert await statuses(store.alice, 2) == [OK, SLOW_DOWN]
+            assert await store.outcomes(store.nobody, 2, *refused) == [DENIED] * 2
+        assert await store.outcomes(store.alice, 2) == [OK, WAITED]
         assert await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(1000)) == 0
 
 
@@ -95,14 +96,17 @@ async def test_a_denied_write_of_a_public_reader_uses_no_allowance(operation):
         await store.limit_bucket(write_requests_per_s=1)
         request = "POST", f"/bucket/new?{operation}", b"", {"x-amz-copy-source": "bucket/key"}
         for stranger in (store.nobody, store.bob):
-            assert await statuses(stranger, 2, *request) == [DENIED] * 2
-        assert await statuses(store.alice, 2, *request) == [OK, SLOW_DOWN]
+            assert await store.outcomes(stranger, 2, *request) == [DENIED] * 2
+        assert await store.outcomes(store.alice, 2, *request) == [OK, WAITED]
 
 
 async def test_an_owners_write_to_a_missing_key_counts_toward_the_bucket():
     async with Store() as store:
         await store.limit_bucket(write_requests_per_s=1)
-        assert await statuses(store.alice, 2, "DELETE", "/bucket/none?tagging") == [404, SLOW_DOWN]
+        assert await store.outcomes(store.alice, 2, "DELETE", "/bucket/none?tagging") == [
+            404,
+            WAITED,
+        ]
 
 
 async def test_the_limit_of_an_iam_user_survives_a_rename():
@@ -110,25 +114,26 @@ async def test_the_limit_of_an_iam_user_survives_a_rename():
         worker = await user_below(store)
         await worker.may({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})
         await store.limit(USER_RATE_LIMITS, worker._user, read_requests_per_s=2)
-        assert await statuses(worker.client, 1) == [OK]
+        assert await store.outcomes(worker.client, 1) == [OK]
         alice = Caller(store.context, ALICE.access_key_id, "alice-secret", store.gateways[0])
         await alice.call("iam", "UpdateUser", UserName="worker", NewUserName="renamed")
-        assert await statuses(worker.client, 2) == [OK, SLOW_DOWN]
-        assert await statuses(store.alice, 3) == [OK] * 3
-        assert store.reached == {("user", f"{worker.account_id}/renamed", "read_requests_per_s"): 1}
+        assert await store.outcomes(worker.client, 2) == [OK, WAITED]
+        assert await store.outcomes(store.alice, 3) == [OK] * 3
+        assert store.delaying == {("user", f"{worker.account_id}/renamed", "read_requests_per_s")}
 
 
 @pytest.mark.parametrize("is_bucket_stricter", [False, True])
 async def test_a_request_that_one_limit_refuses_does_not_use_another(is_bucket_stricter):
     async with Store() as store:
-        await store.limit_bucket(read_requests_per_s=1 if is_bucket_stricter else 3)
-        await store.limit(USER_RATE_LIMITS, read_requests_per_s=3 if is_bucket_stricter else 1)
-        assert await statuses(store.alice, 5) == [OK] + [SLOW_DOWN] * 4
+        await store.limit_bucket(read_requests_per_s=1 if is_bucket_stricter else 30)
+        await store.limit(USER_RATE_LIMITS, read_requests_per_s=30 if is_bucket_stricter else 1)
+        statuses = [status for status, _ in await store.crowd(store.alice, 200)]
+        assert statuses.count(SLOW_DOWN) > 190
         if is_bucket_stricter:
             await store.limit_bucket()
         else:
             await store.limit(USER_RATE_LIMITS)
-        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
+        assert await store.outcomes(store.alice, 31) == [OK] * 30 + [WAITED]
 
 
 async def test_service_keys_and_sessions_count_toward_their_user():
@@ -143,8 +148,10 @@ async def test_service_keys_and_sessions_count_toward_their_user():
         session = Caller(store.context, key_id, secret, store.gateways[0], token)
         await store.limit(USER_RATE_LIMITS, read_requests_per_s=3)
         callers = (alice, service_key, session)
-        assert [await each.status("GET") for each in callers * 2] == [OK] * 3 + [SLOW_DOWN] * 3
-        assert store.reached == {("user", "alice", "read_requests_per_s"): 3}
+        started_ms = store.clock.now_ms
+        assert [await each.status("GET") for each in callers * 2] == [OK] * 6
+        assert store.clock.now_ms - started_ms == pytest.approx(1000, 0.01)
+        assert store.delaying == {("user", "alice", "read_requests_per_s")}
 
 
 async def test_an_account_shares_its_limit_among_its_users():
@@ -152,22 +159,22 @@ async def test_an_account_shares_its_limit_among_its_users():
         worker = await user_below(store)
         await worker.may({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})
         await store.limit(ACCOUNT_RATE_LIMITS, read_requests_per_s=2)
-        assert await statuses(store.alice, 1) == [OK]
-        assert await statuses(worker.client, 2) == [OK, SLOW_DOWN]
-        assert await statuses(store.bob, 3, "GET", "/") == [OK] * 3
+        assert await store.outcomes(store.alice, 1) == [OK]
+        assert await store.outcomes(worker.client, 2) == [OK, WAITED]
+        assert await store.outcomes(store.bob, 3, "GET", "/") == [OK] * 3
 
 
 async def test_administration_health_checks_and_forwarded_requests_are_exempt():
     async with Store() as store:
         await store.limit(ACCOUNT_RATE_LIMITS, ROOT, read_requests_per_s=1)
-        assert await statuses(store.root, 2, "GET", "/") == [OK, SLOW_DOWN]
+        assert await store.outcomes(store.root, 2, "GET", "/") == [OK, WAITED]
         for target in ("/_admin/v1/users", "/minio/health/live"):
-            assert await statuses(store.root, 1, "GET", target) == [OK]
+            assert await store.outcomes(store.root, 1, "GET", target) == [OK]
 
         async def forwarded(scope, receive, send):
             await store.gateways[0]({**scope, IS_FORWARDED: True}, receive, send)
 
-        assert await statuses(Client(forwarded, ROOT), 1, "GET", "/") == [OK]
+        assert await store.outcomes(Client(forwarded, ROOT), 1, "GET", "/") == [OK]
 
 
 async def test_anonymous_reads_and_website_pages_count_toward_the_bucket():
@@ -177,9 +184,9 @@ async def test_anonymous_reads_and_website_pages_count_toward_the_bucket():
         await store.duration_s(store.alice, "PUT", "/bucket?website", website)
         await store.duration_s(store.alice, "PUT", "/bucket?policy", PUBLIC)
         await store.limit_bucket(read_requests_per_s=3)
-        assert await statuses(store.nobody, 1) == [OK]
+        assert await store.outcomes(store.nobody, 1) == [OK]
         host = {"host": "bucket.s3-website.localhost"}
-        assert await statuses(store.nobody, 3, "GET", "/", b"", host) == [OK, OK, SLOW_DOWN]
+        assert await store.outcomes(store.nobody, 3, "GET", "/", b"", host) == [OK, OK, WAITED]
 
 
 @pytest.mark.parametrize("scope", ["bucket", "user"])
@@ -194,7 +201,7 @@ async def test_a_form_counts_once_and_is_paced(scope):
             )
 
         await limit(write_requests_per_s=2)
-        assert await statuses(store.nobody, 3, *form()) == [204, 204, SLOW_DOWN]
+        assert await store.outcomes(store.nobody, 3, *form()) == [204, 204, WAITED]
         await limit(write_bytes_per_s=10_000)
         assert await store.duration_s(store.nobody, *form(bytes(50_000))) == pytest.approx(4, 0.05)
 
@@ -210,7 +217,7 @@ async def test_a_read_that_is_attempted_twice_counts_once():
             return await serve(*arguments)
 
         store.gateways[0]._s3.serve = serve_twice
-        assert await statuses(store.alice, 3) == [OK, OK, SLOW_DOWN]
+        assert await store.outcomes(store.alice, 3) == [OK, OK, WAITED]
 
 
 @pytest.mark.parametrize("rates", [{"read_requests_per_s": 3}, {"read_bytes_per_s": 12}])
@@ -227,7 +234,7 @@ async def test_cached_responses_count_once_and_follow_a_new_limit(rates):
 
         assert read(5) == [None] * 5
         await store.limit_bucket(**rates)
-        assert await statuses(store.nobody, 1) == [OK]
+        assert await store.outcomes(store.nobody, 1) == [OK]
         assert read(4) == [None, None, Fallback.RATE_LIMIT, Fallback.RATE_LIMIT]
         store.clock.now_ms += 334
         assert read(2) == [None, Fallback.RATE_LIMIT]
@@ -245,7 +252,7 @@ async def test_a_download_arrives_steadily_at_its_limit(size_bytes):
         assert store.records.reports[-1].duration_s < 0.5
         transfer = Transfer(deque())
         await store.alice.exchange("GET", "/bucket/key", transfer, b"", {})
-        assert max(len(each["body"]) for each in transfer.sent) <= size_bytes // 100
+        assert max(len(each["body"]) for each in transfer.sent) <= size_bytes // 20
 
 
 async def test_pacing_an_upload_is_not_mistaken_for_a_slow_client():
@@ -279,36 +286,41 @@ async def test_a_copy_is_paced_by_the_destination_when_it_rewrites_data():
         assert await store.duration_s(store.alice, "PUT", target, b"", source) == 3
 
 
-async def test_paced_transfers_are_bounded_and_hold_no_admission_slots():
-    async with Store(requests_in_flight_max=PACED_MAX) as store:
-        await store.limit_bucket(write_bytes_per_s=1000)
-        await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(1000))
-        store.tasks.may_wake.clear()
-        uploads = []
-        for count in range(1, PACED_MAX + 1):
-            uploads.append(asyncio.create_task(statuses(store.alice, 1, "PUT", "/bucket/a", b"a")))
-            await store.await_sleepers(count)
-        assert await statuses(store.alice, 1, "PUT", "/bucket/a", b"a") == [SLOW_DOWN]
-        assert store.gateways[0]._queue._slots.total == 0
-        assert await statuses(store.alice, 1) == [OK]
-        store.tasks.may_wake.set()
-        assert await asyncio.gather(*uploads) == [[OK]] * PACED_MAX
-        limiter = store.gateways[0]._limiter
-        assert (limiter.slotless_count, limiter.paced_counts) == (0, {})
+async def test_a_forwarded_copy_is_paced_but_not_counted_again():
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket/key", bytes(4000))
+        await store.duration_s(store.alice, "POST", "/bucket/copy?uploads")
+        target = f"/bucket/copy?partNumber=1&uploadId={store.response.texts('UploadId')[0]}"
+        await store.limit(USER_RATE_LIMITS, write_bytes_per_s=1000, write_requests_per_s=1)
+
+        async def forwarded(scope, receive, send):
+            await store.gateways[0]({**scope, IS_FORWARDED: True}, receive, send)
+
+        request = "PUT", target, b"", {"x-amz-copy-source": "bucket/key"}
+        assert await store.duration_s(Client(forwarded, ALICE), *request) == 3
+        assert store.delaying == {("user", "alice", "write_bytes_per_s")}
 
 
-async def test_a_long_backlog_refuses_new_transfers_and_ends_with_its_limit():
+async def test_anonymous_requests_count_toward_the_account_that_owns_the_bucket():
+    async with Store() as store:
+        await store.duration_s(store.alice, "PUT", "/bucket/large", bytes(MIB))
+        await store.publish()
+        await store.limit(ACCOUNT_RATE_LIMITS, write_requests_per_s=2, read_bytes_per_s=MIB // 4)
+        assert await store.outcomes(store.alice, 1, "PUT") == [OK]
+        assert await store.outcomes(store.nobody, 2, "PUT") == [OK, WAITED]
+        assert await store.duration_s(store.nobody, "GET", "/bucket/large") == pytest.approx(
+            3, 0.01
+        )
+
+
+async def test_a_wait_ends_with_its_limit():
     async with Store() as store:
         await store.limit_bucket(write_bytes_per_s=10)
-        store.tasks.may_wake.clear()
-        request = "PUT", "/bucket/a", bytes(10_000)
-        upload = asyncio.create_task(store.duration_s(store.alice, *request))
-        await store.await_sleepers(1)
-        assert await statuses(store.alice, 1, *request) == [SLOW_DOWN]
-        assert await statuses(store.alice, 1, "DELETE") == [204]
+        uploads = asyncio.create_task(store.crowd(store.alice, 3, "PUT", "/bucket/a", bytes(MIB)))
+        await store.tasks.sleep(2)
+        assert await store.outcomes(store.alice, 1, "DELETE") == [204]
         await store.limit_bucket()
-        store.tasks.may_wake.set()
-        assert await upload <= 1.1
+        assert all(status == OK and wait_s <= 3.1 for status, wait_s in await uploads)
 
 
 async def test_paced_uploads_leave_most_of_the_memory_to_other_uploads():
@@ -320,9 +332,8 @@ async def test_paced_uploads_leave_most_of_the_memory_to_other_uploads():
             asyncio.create_task(store.alice.exchange("PUT", "/bucket/a", each, body, {}))
             for each in transfers
         ]
-        async with asyncio.timeout(60):
-            while any(each.pieces for each in transfers):
-                await asyncio.sleep(0.001)
+        await store.tasks.sleep(1)
+        assert not any(each.pieces for each in transfers)
         assert 0 < memory.held_bytes < memory.size_bytes_max / 6
         for upload in uploads:
             upload.cancel()
@@ -338,7 +349,9 @@ async def test_a_paced_upload_is_received_in_small_buffers():
             scope[USE_SMALL_BUFFERS] = body.use_small_buffers
             await store.gateways[0](scope, receive, send)
 
-        assert await statuses(Client(serve, ALICE), 1, "PUT", "/bucket/key", b"data") == [OK]
+        assert await store.outcomes(Client(serve, ALICE), 1, "PUT", "/bucket/key", bytes(MIB)) == [
+            OK
+        ]
         body.feed(bytearray(MIB))
         assert len(body.take()) == SMALL_BUFFER_BYTES
 
@@ -365,6 +378,6 @@ async def test_a_forwarded_read_counts_once_if_the_other_region_allows_it():
         await set_bucket_placement(context, "bucket", placement)
         await store.limit_bucket(read_requests_per_s=2)
         gateway = make_app(context, store.records)
-        assert await statuses(Client(gateway, BOB), 3) == [DENIED] * 3
-        assert await statuses(Client(gateway, ALICE), 3) == [OK, OK, SLOW_DOWN]
+        assert await store.outcomes(Client(gateway, BOB), 3) == [DENIED] * 3
+        assert await store.outcomes(Client(gateway, ALICE), 3) == [OK, OK, WAITED]
         assert store.records.reports[-2].response_bytes == 0, "the local object is not empty"

@@ -1,29 +1,34 @@
 """A flood of uploads above a rate limit is refused before the requests are parsed."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
 from rucket.service.limits.upload_floods import REFUSALS_MIN
+from rucket.service.limits.waiting_queues import QUEUE_LENGTH_MAX
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from tests.unit.fakes import ALICE, BOB
 from tests.unit.in_process_client import Client
-from tests.unit.wire.limited_store import OK, SLOW_DOWN, Store, statuses
+from tests.unit.wire.limited_store import MIB, OK, SLOW_DOWN, Store, statuses
 
 UPLOAD = "PUT", "/bucket/key", b"data", {"expect": "100-continue"}
 
 
-def early_response(store, user=ALICE, target="/bucket/key"):
+def early_response(store, user=ALICE, target="/bucket/key", size_bytes=4):
     refusals = store.gateways[0].early_refusals
     head = (
-        f"PUT {target} HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 4\r\n"
+        f"PUT {target} HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: {size_bytes}\r\n"
         f"Authorization: AWS4-HMAC-SHA256 Credential={user.access_key_id}/20260101\r\n\r\n"
     )
     return refusals.response_to(head.encode(), "client:1") if refusals.is_shedding else None
 
 
-async def flood(store, count=REFUSALS_MIN):
-    assert await statuses(store.alice, 1 + count, *UPLOAD) == [OK] + [SLOW_DOWN] * count
+async def flood(store, count=REFUSALS_MIN, upload=UPLOAD):
+    """Fills the queue, and then sends uploads that are refused."""
+    store.queued = asyncio.create_task(store.crowd(store.alice, 1 + QUEUE_LENGTH_MAX, *upload))
+    await store.tasks.sleep(0.001)
+    assert await statuses(store.alice, count, *upload) == [SLOW_DOWN] * count
 
 
 @pytest.mark.parametrize("kind", [USER_RATE_LIMITS, ACCOUNT_RATE_LIMITS])
@@ -48,12 +53,23 @@ async def test_a_flood_gets_its_whole_allowance():
     async with Store() as store:
         await store.limit(USER_RATE_LIMITS, write_requests_per_s=1)
         await flood(store)
-        served = []
-        for _ in range(60):
-            store.clock.now_ms += 50
+        uploads = []
+        for _ in range(200):
+            await store.tasks.sleep(0.05)
             if early_response(store) is None:
-                served += await statuses(store.alice, 1, *UPLOAD)
-        assert served == [OK] * 3
+                uploads.append(asyncio.create_task(store.timed(store.alice, *UPLOAD)))
+        started_ms = store.clock.now_ms - 10_000
+        results = await store.queued + await asyncio.gather(*uploads)
+        served_count = sum(status == OK for status, _ in results)
+        assert served_count == pytest.approx(1 + (store.clock.now_ms - started_ms) / 1000, abs=1)
+
+
+async def test_a_flood_above_a_byte_limit_spares_small_uploads():
+    async with Store() as store:
+        await store.limit(USER_RATE_LIMITS, write_bytes_per_s=1000)
+        await flood(store, upload=("PUT", "/bucket/key", bytes(MIB // 16), UPLOAD[3]))
+        assert early_response(store, size_bytes=MIB) is not None
+        assert early_response(store, size_bytes=4) is None
 
 
 async def test_a_changed_limit_or_a_pause_ends_a_flood():

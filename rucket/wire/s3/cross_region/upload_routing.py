@@ -162,6 +162,8 @@ async def _send_request(
         await _push_if_needed(context, region, bucket_name, target)
     elif route.name == "UploadPartCopy" and (source := await copy_source_of(request, context)):
         await _push_if_needed(context, region, *source)
+        if exchange.meter is not None:
+            await exchange.meter.start_forwarded_copy(source[0])
     if body is None:
         return await buffer_response(await forward_stream(exchange, context, region))
     response = await buffer_response(await forward(exchange, context, region, body))

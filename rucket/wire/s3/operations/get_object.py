@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.service.data.reading import ContentStream
@@ -14,9 +15,14 @@ from rucket.wire.s3.objects.pending_actions import pending_action_headers
 from rucket.wire.s3.protocol.server_side_encryption import encryption_of_read
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from rucket.model.records import BucketInfo, Content, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.service.data.reading import ByteSpan
+    from rucket.service.limits.request_meter import RequestMeter
+    from rucket.service.s3.objects import OpenObject, Selection
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 
@@ -37,7 +43,11 @@ async def get_object(request: S3Request, context: ServiceContext) -> S3Response:
         return found
 
     encryption = encryption_of_read(request, context)
-    opened = await open_object(context, find, selection, encryption)
+    if request.meter is None:
+        opened = await open_object(context, find, selection, encryption)
+    else:
+        open_with = partial(open_object, context, find, encryption=encryption)
+        opened = await _open_in_turn(request.meter, open_with, selection)
     response = selection.respond(opened.metadata, opened.span, bucket)
     response.headers += pending_actions
     if isinstance(opened.body, ContentStream):
@@ -45,6 +55,32 @@ async def get_object(request: S3Request, context: ServiceContext) -> S3Response:
         response.headers.append(("content-length", str(opened.span.size_bytes)))
     response.body = opened.body
     return response
+
+
+class _MustWaitError(Exception):
+    """Abandons a lookup whose download must wait for a rate limit."""
+
+    def __init__(self, size_bytes: int) -> None:
+        self.size_bytes = size_bytes
+
+
+async def _open_in_turn(
+    meter: RequestMeter, open_with: Callable[[Selection], Awaitable[OpenObject]], select: Selection
+) -> OpenObject:
+    """Opens an object only after its wait, so that it holds no buffer and no blob until then."""
+
+    def select_or_wait(metadata: ObjectMetadata) -> ByteSpan | None:
+        span = select(metadata)
+        if span is not None and not meter.try_start_download(span.size_bytes):
+            raise _MustWaitError(span.size_bytes)
+        return span
+
+    try:
+        return await open_with(select_or_wait)
+    except _MustWaitError as error:
+        size_bytes = error.size_bytes
+    await meter.start_download(size_bytes)
+    return await open_with(select)
 
 
 async def head_object(request: S3Request, context: ServiceContext) -> S3Response:

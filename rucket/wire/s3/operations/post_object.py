@@ -88,11 +88,11 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     redirect = _redirect(fields)
     form_request = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
     if request.meter is not None:
-        request.meter.admit(requester)
+        await request.meter.admit(requester)
         context = request.meter.context_for(context)
     bucket = await context.index.resolve(bucket_of, context, form_request, "PostObject")
     if request.meter is not None:
-        await request.meter.pace_upload(0)  # The file may have arrived with the fields.
+        await request.meter.start_form()
     encryption = await encryption_of_write(form_request, context, bucket)
     metadata = new_metadata(context, bucket, requester, describe_object(form_request, context))
     body, condition = ChecksummedBody(FormFile(form, headers, size_range)), write_condition(headers)

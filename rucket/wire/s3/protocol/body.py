@@ -44,13 +44,14 @@ from rucket.wire.sigv4.chunked_payload import ChunkedPayloadDecoder
 from rucket.wire.sigv4.payload_hash import PayloadKind
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Callable, Mapping
 
     from rucket.model.records import Checksum
     from rucket.ports.asgi import Message, Receive
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceSettings
+    from rucket.service.limits.request_meter import RequestMeter
     from rucket.wire.sigv4.signature import SigningContext
 
 DECODED_INLINE_BYTES_MAX = 128 * 1024
@@ -97,12 +98,11 @@ class IncomingBytes:
 
     Attributes:
         recording: if set, receives a copy of every byte that is read, including any framing.
-        pace: if set, delays each piece, given its size and the announced size of the rest. The
-            delay is not charged to the client.
+        meter: if set, delays each read. The delay is not charged to the client.
     """
 
     recording: bytearray | None = None
-    pace: Callable[[int, int], Awaitable[None]] | None = None
+    meter: RequestMeter | None = None
 
     def __init__(
         self,
@@ -130,7 +130,10 @@ class IncomingBytes:
         Raises:
             RequestTimeout: the client stalled or sent too slowly.
             IncompleteBody: the client disconnected.
+            SlowDown: a rate limit has refused the request.
         """
+        if self.meter is not None:
+            await self.meter.before_receiving(self.received_bytes, self._announced_bytes())
         self._has_started = True
         if self._remaining_s <= 0:
             self.has_ended = True
@@ -153,13 +156,21 @@ class IncomingBytes:
         self.received_bytes += size_bytes
         self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
-        if self.pace is not None:
-            headers = self._headers
-            total_bytes = _declared_length_bytes(headers) or _declared_length_bytes(
-                headers, _DECODED_LENGTH
-            )
-            await self.pace(size_bytes, 0 if self.has_ended else total_bytes - self.received_bytes)
+        if self.meter is not None:
+            remaining_bytes = 0 if self.has_ended else self._announced_bytes()
+            await self.meter.pace_upload(size_bytes, remaining_bytes, has_ended=self.has_ended)
         return data
+
+    def _announced_bytes(self) -> int:
+        """Returns the amount of data that the client has announced but not yet sent."""
+        total_bytes = _declared_length_bytes(self._headers) or _declared_length_bytes(
+            self._headers, _DECODED_LENGTH
+        )
+        return max(total_bytes - self.received_bytes, 0)
+
+    def assume_started(self) -> None:
+        """Notes that the client has stopped waiting for ``100 Continue``, and sends its body."""
+        self._has_started = True
 
     async def peek_all(self) -> bytes:
         """Reads a short body, which the next call of `read` returns again.

@@ -6,7 +6,6 @@ Commands are imported on demand, so that `--help` and `path` work without the op
 from __future__ import annotations
 
 import argparse
-import atexit
 import gc
 import importlib
 import os
@@ -17,6 +16,7 @@ from pathlib import Path
 from rucket_platform.installation import shell_name
 from rucket_platform.invocation import COMMAND_VARIABLE
 from rucket_platform.resources import product_version, resource
+from rucket_platform.startup import defer_imports
 from rucket_platform.terminal_text import escaping_output
 
 _EXIT_USAGE = 2
@@ -38,7 +38,7 @@ _STACK_COMMANDS = {
     "reboot": "reboot the hosts one at a time",
     "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
 }
-_QUICK_COMMANDS = ("status", "credentials", "outputs")
+_QUICK_COMMANDS = ("up", "preview", "status", "credentials", "outputs")
 _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
@@ -73,17 +73,9 @@ def script() -> int:
 def _main_of_process() -> int:
     """Like `main`, but may change the interpreter's settings, since nothing else runs in it."""
     if sys.argv[1:2] and sys.argv[1] in _QUICK_COMMANDS:
-        # Importing the code for every substrate would take most of these commands' time.
-        sys.set_lazy_imports_filter(_is_platform_module)
-        sys.set_lazy_imports("all")
+        defer_imports()
         gc.disable()
-        atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
     return main()
-
-
-def _is_platform_module(importer: str | None, *_: object) -> bool:
-    """Libraries keep their eager imports, because they may depend on side effects."""
-    return (importer or "").startswith("rucket_platform.")
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
+import os
 import signal
 import sys
+import traceback
 from contextlib import suppress
 from typing import Any
 
@@ -26,19 +29,28 @@ def main() -> None:
 
 
 def _serve() -> None:
+    from rucket_platform.provider.listener import listen  # noqa: PLC0415 -- SIGINT may arrive
+
+    atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
+    start_run()
+    listen(_load)
+
+
+def _load() -> Any:
     # The cyclic garbage collector would take a fifth of the import time and find nothing.
     gc.disable()
     try:
         with importing_sdk():
-            from rucket_platform.provider.plugin import serve  # noqa: PLC0415
+            from rucket_platform.provider.plugin import provider_handler  # noqa: PLC0415
             from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
             from rucket_platform.substrates.local_substrate import LocalSubstrate  # noqa: PLC0415
-    except ToolError as error:
-        sys.exit(f"error: {error}")
+    except Exception as error:  # noqa: BLE001 -- gRPC would hide the error from the engine
+        reason = error if isinstance(error, ToolError) else traceback.format_exc()
+        print(f"error: {reason}", file=sys.stderr, flush=True)  # noqa: T201 -- the engine shows it
+        os._exit(1)
     gc.freeze()
     gc.enable()
-    start_run()
-    serve(RucketProvider(LocalSubstrate()), sys.argv[1:], _construct)
+    return provider_handler(RucketProvider(LocalSubstrate()), sys.argv[1:], _construct)
 
 
 async def _construct(request: Any, context: Any, engine_address: str) -> Any:

@@ -19,9 +19,8 @@ from pulumi.runtime.mocks import MockMonitor
 from pulumi.runtime.settings import get_monitor
 
 from rucket_platform.installation import enclosing_project
-from rucket_platform.provider.schema.provider_schema import PACKAGE, VERSION
+from rucket_platform.provider.schema.provider_schema import EXECUTABLE, PACKAGE, VERSION
 
-EXECUTABLE = f"pulumi-resource-{PACKAGE}"
 _INTERPRETERS = "rucket-projects"
 _LAUNCHER = f"""#!/bin/sh
 # Installed by Rucket. Starts the provider of the project in which Pulumi runs.

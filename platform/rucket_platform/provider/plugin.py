@@ -1,24 +1,16 @@
-"""Serves the provider to the Pulumi engine over gRPC.
+"""Adapts the provider to the gRPC requests of the Pulumi engine.
 
-Expected errors are reported as plain messages, without the stack trace that the SDK would add. The
-plugin also exits with its parent, so that it cannot outlive a killed engine.
+Expected errors are reported as plain messages, without the stack trace that the SDK would add.
 """
 
 from __future__ import annotations
 
-import asyncio
-import os
-import sys
-import threading
-import time
-from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import grpc  # type: ignore[import-untyped]
-import grpc.aio  # type: ignore[import-untyped]
 from pulumi.provider.experimental.property_value import PropertyValue
 from pulumi.provider.experimental.server import ProviderServicer
-from pulumi.runtime._grpc_settings import _GRPC_CHANNEL_OPTIONS
 from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 
 from rucket_platform.errors import PlatformError
@@ -34,8 +26,6 @@ if TYPE_CHECKING:
     Constructor = Callable[[Any, Any, str], Awaitable[Any]]
     """Declares a component, given the request, the gRPC context and the engine's address."""
 
-_PARENT_CHECK_PERIOD_S = 0.5
-_THREADS = 128
 _FALLIBLE = ("Configure", "Check", "Diff", "Create", "Read", "Update", "Delete")
 
 
@@ -107,42 +97,22 @@ def engine_address(arguments: list[str]) -> str:
     return arguments[-1]
 
 
-def serve(provider: Provider, arguments: list[str], constructor: Constructor | None = None) -> None:
-    """Serve requests until the engine stops the plugin.
+def provider_handler(
+    provider: Provider, arguments: list[str], constructor: Constructor | None = None
+) -> Any:
+    """Return the gRPC handler for the provider's requests.
 
     Args:
         arguments: The arguments from the engine, which include the engine's address.
     """
-    _exit_with_parent()
     messages.connect(engine_address(arguments))
-    asyncio.run(_serve(provider, arguments, constructor))
-
-
-async def _serve(provider: Provider, arguments: list[str], constructor: Constructor | None) -> None:
-    # The nodes of a new cluster wait for each other, so the pool must not depend on the core count.
-    threads = ThreadPoolExecutor(max_workers=_THREADS)
-    asyncio.get_running_loop().set_default_executor(threads)
-    server = grpc.aio.server(options=_GRPC_CHANNEL_OPTIONS)
     servicer = PlainErrorServicer(
         arguments, VERSION, provider, engine_address=engine_address(arguments)
     )
     servicer.constructor = constructor
-    provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    # The engine reads the port from the first line of output.
-    sys.stdout.write(f"{port}\n")
-    sys.stdout.flush()
-    await server.wait_for_termination()
-
-
-def _exit_with_parent() -> None:
-    parent = os.getppid()
-
-    def watch() -> None:
-        while os.getppid() == parent:
-            time.sleep(_PARENT_CHECK_PERIOD_S)
-        # Exit abruptly, as the engine did. All operations are safe to repeat.
-        os._exit(1)
-
-    threading.Thread(target=watch, name="end-with-parent", daemon=True).start()
+    handlers: list[Any] = []
+    collector = SimpleNamespace(
+        add_generic_rpc_handlers=handlers.extend, add_registered_method_handlers=lambda *_: None
+    )
+    provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, collector)
+    return handlers[0]

@@ -1,4 +1,4 @@
-"""Runs the Pulumi engine on a stack through the Automation API."""
+"""Runs the Pulumi engine on a stack and reads its state."""
 
 from __future__ import annotations
 
@@ -18,10 +18,15 @@ from rucket_platform.invocation import command
 from rucket_platform.provider.engine.operation import Operation, announced
 from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.plan.conversion import release_protected
-from rucket_platform.stacks.display import Changes, EngineDisplay, EngineLog
+from rucket_platform.stacks.display import Changes, EngineDisplay
+from rucket_platform.stacks.engine_process import EngineProcess
 from rucket_platform.stacks.executable import PulumiExecutable
 from rucket_platform.stacks.local_state import local_resources
-from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
+from rucket_platform.stacks.recovery import (
+    break_stale_locks,
+    drop_pending_operations,
+    may_have_pending_operations,
+)
 from rucket_platform.stacks.stack_file import engine_stack_file
 from rucket_platform.stacks.toolchain import select_toolchain
 from rucket_platform.stacks.validation import check_stack_file, with_lines
@@ -35,7 +40,7 @@ from rucket_platform.stacks.workspace import (
 from rucket_platform.tools.install import ensure_tools
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from rucket_platform.tools.pinned import ToolSet
     from rucket_platform.tools.progress import Progress
@@ -62,8 +67,9 @@ class Engine:
         self._progress = progress
         self._given_tools = tools
         self._selected: automation.Stack | None = None
-        # Cache the outputs of `up`, because fetching them again can take another engine run.
-        self._cached_outputs: automation.OutputMap | None = None
+        # `up` reads its result several times, and each export takes another engine run.
+        self._has_updated = False
+        self._result: list[dict[str, Any]] | None = None
 
     @cached_property
     def tools(self) -> ToolSet:
@@ -117,11 +123,9 @@ class Engine:
             # The engine refuses their deletion only after the plan has been carried out.
             self.preview(is_quiet=True)
         with announced(Operation.UPDATE):
-            return self._run_operation(
-                "deploying",
-                "under half a minute",
-                lambda stack, **options: stack.up(show_secrets=False, **options),
-            )
+            changes = self._run_operation("deploying", "under half a minute", "up")
+        self._has_updated = True
+        return changes
 
     def preview(self, *, is_quiet: bool = False) -> Changes:
         """Return what `up` would change, and show each change unless `is_quiet` is set.
@@ -132,13 +136,7 @@ class Engine:
         check_stack_file(self._workspace)
         self.create_stack()
         self._prepare_protected_resources()
-        return self._run_operation(
-            "previewing",
-            "a few seconds",
-            lambda stack, **options: stack.preview(**options),
-            is_preview=True,
-            is_quiet=is_quiet,
-        )
+        return self._run_operation("previewing", "a few seconds", "preview", is_quiet=is_quiet)
 
     def destroy(self) -> int:
         """Destroy the stack and return the number of removed resources.
@@ -148,11 +146,7 @@ class Engine:
         """
         self.require_stack()
         with announced(Operation.DESTROY):
-            return self._run_operation(
-                "removing",
-                "under half a minute",
-                lambda stack, **options: stack.destroy(show_secrets=False, **options),
-            ).count
+            return self._run_operation("removing", "under half a minute", "destroy").count
 
     def outputs(self) -> dict[str, Any]:
         """Return the stack's outputs with secrets decrypted.
@@ -173,11 +167,8 @@ class Engine:
         """Like `outputs`, but returns an empty dict if nothing has been deployed."""
         if not self._stack_exists():
             return {}
-        if self._cached_outputs:
-            values = {name: output.value for name, output in self._cached_outputs.items()}
-        else:
-            roots = (each for each in self.resources() if each["type"] == _ROOT_TYPE)
-            values = plaintext(next(roots, {}).get("outputs") or {})
+        roots = (each for each in self.resources() if each["type"] == _ROOT_TYPE)
+        values: dict[str, Any] = plaintext(next(roots, {}).get("outputs") or {})
         # Programs in other languages export the component's summary as a single output.
         summary = values.get("rucket")
         return values | summary if isinstance(summary, dict) and "regions" in summary else values
@@ -187,9 +178,11 @@ class Engine:
         self.require_stack()
         if (resources := local_resources(self._workspace)) is not None:
             return resources
-        with _as_stack_error():
-            deployment = self._stack().export_stack().deployment or {}
-        return list(deployment.get("resources") or [])
+        if self._result is None or not self._has_updated:
+            with _as_stack_error():
+                deployment = self._stack().export_stack().deployment or {}
+            self._result = list(deployment.get("resources") or [])
+        return self._result
 
     def require_stack(self) -> None:
         """Verify that the stack has been deployed at least once.
@@ -240,57 +233,43 @@ class Engine:
         return None if salt is None else str(salt)
 
     def _run_operation(
-        self,
-        title: str,
-        typical_duration: str,
-        operate: Callable[..., object],
-        *,
-        is_preview: bool = False,
-        is_quiet: bool = False,
+        self, title: str, typical_duration: str, name: str, *, is_quiet: bool = False
     ) -> Changes:
-        self._cached_outputs = None
-        if break_stale_locks(self._workspace):
-            self._progress.log("removing the lock left by an interrupted run")
-        stack = self._stack()
-        with _as_stack_error():
-            dropped = drop_pending_operations(self._workspace, stack)
-        if dropped:
-            self._progress.log(f"retrying {dropped} operations from an interrupted run")
-        log = EngineLog(self._workspace.engine_log)
-        step = self._progress.step(
-            f"{title} {self._workspace.stack}", typical_duration=typical_duration
+        workspace, is_preview = self._workspace, name == "preview"
+        self._has_updated, self._result = False, None
+        self._recover()
+        process = EngineProcess(
+            self.tools.pulumi, workspace.infra, self._variables(), workspace.engine_log
         )
-        # Ctrl-C also reaches the engine. Keep reading its output so that it can release its lock.
+        arguments = [name, *([] if is_preview else ["--yes", "--skip-preview"]), "--color=never"]
+        arguments += [f"--stack={workspace.qualified_stack}", f"--parallel={_PARALLEL}"]
+        step = self._progress.step(f"{title} {workspace.stack}", typical_duration=typical_duration)
+        # Ctrl-C also reaches the engine. Wait for the engine, so that it can release its lock.
         with (
             step as show,
-            engine_stack_file(self._workspace, self._salt) as config_file,
+            engine_stack_file(workspace, self._salt) as config_file,
             interrupts_deferred(),
         ):
             print_line = (lambda _: None) if is_quiet else self._progress.log
             display = EngineDisplay(print_line, show, is_preview=is_preview)
-            try:
-                result = operate(
-                    stack,
-                    on_event=display.on_event,
-                    on_output=log.write,
-                    on_error=log.write,
-                    color="never",
-                    config_file=config_file,
-                    parallel=_PARALLEL,
-                )
-            except automation.CommandError as error:
+            arguments += [] if config_file is None else [f"--config-file={config_file}"]
+            if (error := process.run(arguments, display.on_event)) is not None:
                 if display.pause and not display.problems:
-                    raise PausedForRestore(display.pause) from error
-                raise self._failure(title, error, display.problems) from error
-            finally:
-                log.close()
-        if isinstance(result, automation.UpResult):
-            self._cached_outputs = result.outputs
+                    raise PausedForRestore(display.pause)
+                raise self._failure(title, error, display.problems)
         return display.changes
 
-    def _failure(
-        self, title: str, error: automation.CommandError, problems: list[str]
-    ) -> StackError:
+    def _recover(self) -> None:
+        """Clean up after an engine that was killed."""
+        if break_stale_locks(self._workspace):
+            self._progress.log("removing the lock left by an interrupted run")
+        if may_have_pending_operations(self._workspace):
+            with _as_stack_error():
+                dropped = drop_pending_operations(self._workspace, self._stack())
+            if dropped:
+                self._progress.log(f"retrying {dropped} operations from an interrupted run")
+
+    def _failure(self, title: str, error: str, problems: list[str]) -> StackError:
         reasons = with_lines(self._workspace, problems) or [_error_message(error)]
         return StackError(
             f"{title} {self._workspace.stack} failed:\n"
@@ -311,10 +290,14 @@ class Engine:
             )
         return self._selected
 
-    def _options(self) -> automation.LocalWorkspaceOptions:
+    def _variables(self) -> dict[str, str]:
         variables = dict(environment(self._workspace, self.tools))
         for variable in overriding_variables(self._workspace):
             os.environ.pop(variable, None)
+        return variables
+
+    def _options(self) -> automation.LocalWorkspaceOptions:
+        variables = self._variables()
         return automation.LocalWorkspaceOptions(
             env_vars=variables,
             pulumi_home=variables.get("PULUMI_HOME"),
@@ -327,11 +310,10 @@ def _as_stack_error() -> Iterator[None]:
     try:
         yield
     except automation.CommandError as error:
-        raise StackError(_error_message(error)) from error
+        raise StackError(_error_message(str(error))) from error
 
 
-def _error_message(error: automation.CommandError) -> str:
-    text = str(error)
+def _error_message(text: str) -> str:
     # The engine has no error code for a wrong passphrase.
     if "incorrect passphrase" in text:
         return (

@@ -5,27 +5,26 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-from pulumi.automation import EngineEvent, OpType, StepEventMetadata
+from typing import TYPE_CHECKING, Any, Self
 
 from rucket_platform.installation import scripts_directory
-from rucket_platform.provider.discovery import EXECUTABLE
 from rucket_platform.provider.plan.items import CONTENTS, ROUTING, Item, split_title
+from rucket_platform.provider.schema.provider_schema import EXECUTABLE
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
-_VERBS: dict[OpType, tuple[str, str]] = {
-    OpType.CREATE: ("+", "created"),
-    OpType.UPDATE: ("~", "changed"),
-    OpType.DELETE: ("-", "removed"),
-    OpType.CREATE_REPLACEMENT: ("+", "recreated"),
-    OpType.DELETE_REPLACED: ("-", "removed, to be replaced"),
-    OpType.IMPORT: ("=", "imported"),
-    OpType.IMPORT_REPLACEMENT: ("=", "imported as a replacement"),
+    from rucket_platform.stacks.engine_process import Event
+
+_VERBS: dict[str, tuple[str, str]] = {
+    "create": ("+", "created"),
+    "update": ("~", "changed"),
+    "delete": ("-", "removed"),
+    "create-replacement": ("+", "recreated"),
+    "delete-replaced": ("-", "removed, to be replaced"),
+    "import": ("=", "imported"),
+    "import-replacement": ("=", "imported as a replacement"),
 }
 # Generic messages that the engine appends after the actual error.
 _NOISE = (
@@ -62,6 +61,34 @@ _KINDS = {
     "rucket:platform:MasterKeys": "encryption",
     "rucket:platform:RestorePause": "pause for",
 }
+
+
+# These resources show no changes of their own, but can take long.
+_WAITS = {
+    CONTENTS: "the buckets and identities of {}",
+    ROUTING: "the replication and routing of {}",
+    "rucket:platform:CatchUp": "region {} to catch up",
+    "rucket:platform:KeyBackup": "the nodes to save the access keys",
+    "rucket:platform:Removals": "the planned removals",
+}
+_SUBJECTS_MAX = 3
+
+
+@dataclass(frozen=True, slots=True)
+class _Step:
+    """What the engine does with a resource. A state is empty if the resource does not exist."""
+
+    op: str
+    urn: str
+    type: str
+    old: dict[str, Any]
+    new: dict[str, Any]
+    detailed_diff: dict[str, Any]
+
+    @classmethod
+    def of(cls, metadata: dict[str, Any]) -> Self:
+        tables = (metadata.get(key) or {} for key in ("old", "new", "detailedDiff"))
+        return cls(metadata["op"], metadata["urn"], metadata["type"], *tables)
 
 
 @dataclass(slots=True)
@@ -104,46 +131,61 @@ class EngineDisplay:
         self._warnings = {f"using {EXECUTABLE} from $PATH at {scripts_directory() / EXECUTABLE}"}
         self._log = log
         self._show = show
+        self._running: dict[str, str] = {}
         self.problems: list[str] = []
         self.pause = ""
         self.changes = Changes()
 
-    def on_event(self, event: EngineEvent) -> None:
+    def on_event(self, event: Event) -> None:
         """Handle an engine event."""
-        if event.resource_pre_event is not None:
-            if _is_shown(step := event.resource_pre_event.metadata):
-                self._show(_title(step))
-        elif event.res_outputs_event is not None:
-            if (step := event.res_outputs_event.metadata).type in (CONTENTS, ROUTING):
+        if found := event.get("resourcePreEvent"):
+            step = _Step.of(found["metadata"])
+            if subject := _awaited(step):
+                self._running[step.urn] = subject
+                self._show_running()
+        elif found := event.get("resOutputsEvent") or event.get("resOpFailedEvent"):
+            step = _Step.of(found["metadata"])
+            if self._running.pop(step.urn, None):
+                self._show_running()
+            if "resOutputsEvent" not in event:
+                return
+            if step.type in (CONTENTS, ROUTING):
                 self._finished_items(step)
             elif _is_shown(step):
                 self._finished(step)
-        elif event.diagnostic_event is not None and event.diagnostic_event.severity == "error":
-            self._problem(event.diagnostic_event.urn, event.diagnostic_event.message)
-        elif event.diagnostic_event is not None and event.diagnostic_event.severity == "warning":
-            self._warn(event.diagnostic_event.message.strip())
-        elif event.diagnostic_event is not None and event.diagnostic_event.ephemeral:
-            self._show(event.diagnostic_event.message.strip())
+        elif found := event.get("diagnosticEvent"):
+            if found["severity"] == "error":
+                self._problem(found.get("urn"), found["message"])
+            elif found["severity"] == "warning":
+                self._warn(found["message"].strip())
+            elif found.get("ephemeral"):
+                self._show(found["message"].strip())
 
-    def _finished(self, step: StepEventMetadata) -> None:
+    def _show_running(self) -> None:
+        subjects = list(dict.fromkeys(self._running.values()))
+        if (hidden := len(subjects) - _SUBJECTS_MAX) > 0:
+            subjects[_SUBJECTS_MAX:] = [f"{hidden} more"]
+        self._show(f"waiting for {', '.join(subjects)}" if subjects else "")
+
+    def _finished(self, step: _Step) -> None:
         self.changes.subjects.add(step.urn)
-        self.changes.adds_nodes |= step.op is OpType.CREATE and step.type in _NODES
+        self.changes.adds_nodes |= step.op == "create" and step.type in _NODES
         sign, verb = _VERBS[step.op]
-        if step.op in (OpType.DELETE, OpType.DELETE_REPLACED):
-            if step.old is not None and step.old.retain_on_delete:
+        if step.op in ("delete", "delete-replaced"):
+            if step.old.get("retainOnDelete"):
                 verb = "kept, and dropped from the stack"
             elif action := _destructive_action(step):
                 self.changes.destructive.append(f"{action} {_title(step)}")
         changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
         self._log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
 
-    def _finished_items(self, step: StepEventMetadata) -> None:
+    def _finished_items(self, step: _Step) -> None:
         """Show the new and changed items. The plan's own lines show what is removed."""
-        if step.op is OpType.DELETE or step.op not in _VERBS or step.new is None:
+        if step.op == "delete" or step.op not in _VERBS or not step.new:
             return
-        declared = (step.new.inputs or {}).get("items") or {}
-        fields = {title: list[str]() for title in declared if step.op is not OpType.UPDATE}
-        for path in step.detailed_diff or ():
+        declared = (step.new.get("inputs") or {}).get("items") or {}
+        fields = {title: list[str]() for title in declared if step.op != "update"}
+        for path in step.detailed_diff:
             if match := _ITEM_PATH.fullmatch(path):
                 title = json.loads(match["title"])
                 if title in declared:
@@ -181,45 +223,36 @@ class EngineDisplay:
             self.problems.append(f"{_name(urn)}: {text}" if urn else text)
 
 
-class EngineLog:
-    """Saves the engine's complete output to a file for troubleshooting."""
-
-    def __init__(self, path: Path) -> None:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._file = path.open("w", encoding="utf-8")
-        path.chmod(0o600)
-
-    def write(self, line: str) -> None:
-        """Append a line."""
-        self._file.write(line + "\n")
-        self._file.flush()
-
-    def close(self) -> None:
-        """Close the file."""
-        self._file.close()
-
-
-def _is_shown(step: StepEventMetadata) -> bool:
+def _is_shown(step: _Step) -> bool:
     """Whether a step changes something real, as opposed to a component or an internal record."""
     if step.op not in _VERBS:
         return False
-    is_custom = any(state is not None and state.custom for state in (step.old, step.new))
+    is_custom = any(state.get("custom") for state in (step.old, step.new))
     return step.type in _KINDS or (is_custom and not step.type.startswith(_BOOKKEEPING))
 
 
-def _destructive_action(step: StepEventMetadata) -> str | None:
+def _awaited(step: _Step) -> str | None:
+    """Describe a step for as long as it runs, unless it takes no time."""
+    if step.op == "refresh" and (step.type in _KINDS or step.type in (CONTENTS, ROUTING)):
+        return f"the status of {_KINDS.get(step.type, 'region')} {_name(step.urn)}"
+    if step.type in _WAITS and step.op in ("create", "update"):
+        return _WAITS[step.type].format(_name(step.urn).removesuffix("-catch-up"))
+    return _title(step) if _is_shown(step) else None
+
+
+def _destructive_action(step: _Step) -> str | None:
     """Return the verb for a deletion that can erase data or replace a machine."""
-    is_replaced = step.op is OpType.DELETE_REPLACED
+    is_replaced = step.op == "delete-replaced"
     # Any resource of another provider may be a machine or a disk. The chart values that decide the
     # fate of a release's volumes are secret, so the event does not contain them.
     if step.type not in _KINDS or step.type == _RELEASE or (is_replaced and step.type in _NODES):
         return "replace" if is_replaced else "delete"
-    inputs = (step.old.inputs if step.old else None) or {}
+    inputs = step.old.get("inputs") or {}
     deletes_data = step.type in (*_NODES, _MONITORING) and inputs.get("data") == DataRemoval.DELETE
     return "erase" if deletes_data else None
 
 
-def _title(step: StepEventMetadata) -> str:
+def _title(step: _Step) -> str:
     return f"{_KINDS.get(step.type, step.type)} {_name(step.urn)}"
 
 

@@ -77,17 +77,19 @@ def break_stale_locks(workspace: Workspace) -> bool:
     return bool(stale)
 
 
+def may_have_pending_operations(workspace: Workspace) -> bool:
+    """Check a local state's file, because exporting the state is slow and is rarely needed."""
+    return (
+        not workspace.has_local_state or b"pending_operations" in workspace.checkpoint.read_bytes()
+    )
+
+
 def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> int:
     """Drop the interrupted operations that are safe to repeat, and return how many there were.
 
     Raises:
         StackError: Another provider was interrupted while creating a resource.
     """
-    # Check the file first, because exporting the state is slow and is rarely needed.
-    if workspace.has_local_state:
-        checkpoint = workspace.checkpoint.read_text(encoding="utf-8")
-        if "pending_operations" not in checkpoint:
-            return 0
     state = stack.export_stack()
     deployment = dict(state.deployment or {})
     pending = deployment.pop("pending_operations", None) or []

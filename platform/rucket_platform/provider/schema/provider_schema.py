@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.resource_kind import ResourceKind
 
 PACKAGE = "rucket"
+EXECUTABLE = f"pulumi-resource-{PACKAGE}"
 VERSION = product_version()
 
 _ANY: dict[str, object] = {"$ref": "pulumi.json#/Any"}

@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from pulumi.automation import EngineEvent, OpType, ResOutputsEvent, StepEventMetadata
 from rich.console import Console
 
 from rucket_platform.provider.rucket_provider import RucketProvider
@@ -35,17 +34,16 @@ def _step(op, token, parents="", **state):
     urn = f"urn:pulumi:test::rucket::{parents}{token}::ci"
     state = {"urn": urn, "type": token, "custom": True, **state}
     step = {"urn": urn, "type": token, "op": op, "new" if op == "create" else "old": state}
-    return EngineEvent.from_json({"resOutputsEvent": {"metadata": step}})
+    return {"resOutputsEvent": {"metadata": step}}
 
 
 def _message(text, severity="warning", **fields):
     event = {"message": f"{text}\n", "severity": severity, **fields}
-    return EngineEvent.from_json({"diagnosticEvent": event})
+    return {"diagnosticEvent": event}
 
 
 def _preview_update(token):
-    step = StepEventMetadata(OpType.UPDATE, f"urn:pulumi:test::rucket::{token}::ci", token, "")
-    return _display(EngineEvent(0, 0, res_outputs_event=ResOutputsEvent(step)), is_preview=True)
+    return _display(_step("update", token, custom=False), is_preview=True)
 
 
 def test_a_retained_resource_is_not_shown_as_removed():
@@ -117,7 +115,7 @@ def test_the_pause_for_a_restore_is_not_a_problem():
 )
 def test_only_the_provider_of_another_installation_causes_a_warning(directory, is_shown):
     text = f"warning: using pulumi-resource-rucket from $PATH at {directory}/pulumi-resource-rucket"
-    event = EngineEvent.from_json({"diagnosticEvent": {"message": text, "severity": "warning"}})
+    event = {"diagnosticEvent": {"message": text, "severity": "warning"}}
 
     assert bool(_display(event)[1]) == is_shown
 
@@ -134,9 +132,7 @@ def test_preview_names_each_new_or_changed_item():
         "detailedDiff": {path: {"diffKind": "update"} for path in paths},
     }
 
-    shown = _display(
-        EngineEvent.from_json({"resOutputsEvent": {"metadata": step}}), is_preview=True
-    )
+    shown = _display(({"resOutputsEvent": {"metadata": step}}), is_preview=True)
 
     assert shown[1].splitlines() == [
         "  ~ IAM policy eu-a.b would be changed (document)",
@@ -154,3 +150,22 @@ def test_only_the_internal_guards_are_hidden():
     internal = ("CatchUp", "ChangeCheck", "DeletionGuard", "Identity", "KeyBackup", "Removals")
     internal += ("Contents", "Routing")  # These show their items instead.
     assert hidden == {f"rucket:platform:{name}" for name in internal}
+
+
+def test_the_progress_names_the_steps_that_have_not_finished():
+    shown, names = [], ("Node", "CatchUp", "Contents", "Endpoint", "Identity")
+    steps = [_step("create", f"rucket:platform:{name}")["resOutputsEvent"] for name in names]
+    display = EngineDisplay(lambda _: None, shown.append)
+
+    for step in steps:
+        display.on_event({"resourcePreEvent": step})
+    for kind, step in zip(("resOutputsEvent", "resOpFailedEvent") * 2, steps, strict=False):
+        display.on_event({kind: step})
+
+    assert shown[3:] == [
+        "waiting for node ci, region ci to catch up, the buckets and identities of ci, 1 more",
+        "waiting for region ci to catch up, the buckets and identities of ci, endpoint ci",
+        "waiting for the buckets and identities of ci, endpoint ci",
+        "waiting for endpoint ci",
+        "",
+    ]

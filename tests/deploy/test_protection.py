@@ -119,6 +119,26 @@ def test_retained_contents_leave_the_stack_and_stay_on_the_servers(project):
 
 
 @pytest.mark.slow
+def test_an_option_that_pulumi_has_not_saved_keeps_a_user_and_its_key(project):
+    eu = region("eu")
+    iam_user = {"regions": [eu | {"users": [{"name": "app", "iam": True}]}]}
+    project.declare(iam_user)
+    project.run("up")
+    before = project.regions()["eu"]
+    _set_option(project, "protect=True")
+    project.declare({"regions": [eu | {"users": [{"name": "app"}]}]})
+
+    unsaved = {"PULUMI_SKIP_CHECKPOINTS": "true", "PULUMI_EXPERIMENTAL": "true"}
+    assert "has not saved the state" in project.pulumi(*_UP, expect=1, extra=unsaved).all
+    _set_option(project, "")
+    project.pulumi("state", "unprotect", "--yes", "--all")
+    project.declare(iam_user)
+    assert "delete user app in region eu" in project.run("up").err
+
+    assert project.regions()["eu"] == before
+
+
+@pytest.mark.slow
 def test_an_update_with_a_target_removes_no_region(project):
     root, _ = _deploy(project)
     project.declare({"regions": [region("us")]})

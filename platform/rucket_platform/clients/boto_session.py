@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-import boto3
+lazy import boto3
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import pulumi
@@ -222,7 +223,7 @@ class Region(pulumi.ComponentResource):
                 # A container's image determines its command.
                 command=list(args.command) if args.image is None else [],
                 image=args.image,
-                release=code_fingerprint(args.command) if args.image is None else None,
+                release=_fingerprint(args.command) if args.image is None else None,
                 bind=args.bind,
                 port=node.port,
                 metrics_port=node.metrics_port,
@@ -389,6 +390,12 @@ class Region(pulumi.ComponentResource):
 
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self)
+
+
+@cache
+def _fingerprint(command: tuple[str, ...]) -> str:
+    """Read the server's code once for all nodes."""
+    return code_fingerprint(command)
 
 
 def _without_dependencies(output: pulumi.Output[Any]) -> pulumi.Output[Any]:

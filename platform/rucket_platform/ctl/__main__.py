@@ -16,8 +16,8 @@ from pathlib import Path
 from rucket_platform.installation import shell_name
 from rucket_platform.invocation import COMMAND_VARIABLE
 from rucket_platform.resources import product_version, resource
-from rucket_platform.startup import defer_imports
 from rucket_platform.terminal_text import escaping_output
+from rucket_platform.tools.startup import defer_imports
 
 _EXIT_USAGE = 2
 _STACK_COMMANDS = {

@@ -11,12 +11,12 @@ import threading
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from docker.errors import DockerException, ImageNotFound
+lazy from docker.errors import DockerException, ImageNotFound
 
-from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.errors import EngineUnavailable, SubstrateError
 from rucket_platform.installation import user_cache
 from rucket_platform.invocation import command
+lazy from rucket_platform.clients.container_engine import connect_engine
 
 IMAGE = "RUCKET_PYTHON_IMAGE"
 """The environment variable that overrides the image.

@@ -5,6 +5,7 @@ Running from these directories requires neither pip nor network access.
 
 from __future__ import annotations
 
+import os
 import shutil
 import stat
 import subprocess
@@ -83,11 +84,13 @@ def server_files() -> dict[str, Path]:
             "Rucket, and check that your project has no module named rucket.py."
         )
     package = Path(spec.origin).parent
-    return {
-        str(path.relative_to(package.parent)): path
-        for path in sorted(package.rglob("*"))
-        if path.is_file() and "__pycache__" not in path.relative_to(package).parts
-    }
+    files = {}
+    # Every `up` lists these files, and the methods of `Path` would take several times as long.
+    for directory, subdirectories, names in os.walk(package):
+        subdirectories[:] = sorted(name for name in subdirectories if name != "__pycache__")
+        prefix = os.path.relpath(directory, package.parent)
+        files |= {f"{prefix}/{name}": Path(f"{directory}/{name}") for name in sorted(names)}
+    return {name: path for name, path in files.items() if path.is_file()}
 
 
 def install_rucket(app: Path) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
 import gc
 import os
 import signal
@@ -14,6 +13,7 @@ from typing import Any
 from rucket_platform.errors import ToolError
 from rucket_platform.provider.engine.operation import start_run
 from rucket_platform.provider.engine.sdk_check import importing_sdk
+from rucket_platform.tools.startup import trim_process
 
 _USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
 
@@ -31,7 +31,7 @@ def main() -> None:
 def _serve() -> None:
     from rucket_platform.provider.listener import listen  # noqa: PLC0415 -- SIGINT may arrive
 
-    atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
+    trim_process()
     start_run()
     listen(_load)
 

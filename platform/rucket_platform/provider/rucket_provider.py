@@ -156,7 +156,7 @@ class RucketProvider(Provider):
         )
         if not errors:
             await asyncio.to_thread(
-                self._check_safety, request.urn, kind, from_engine(request.old_inputs), inputs
+                self._check_safety, request, kind, from_engine(request.old_inputs), inputs
             )
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
@@ -259,7 +259,7 @@ class RucketProvider(Provider):
             )
 
     def _check_safety(
-        self, urn: str, kind: ResourceKind, old: Properties, inputs: Properties
+        self, request: CheckRequest, kind: ResourceKind, old: Properties, inputs: Properties
     ) -> None:
         if kind.token == ChangeCheckKind.token:
             before, after = layouts_of(old), layouts_of(inputs)
@@ -268,7 +268,7 @@ class RucketProvider(Provider):
             self._guard.check_deployment(before, after)
             require_encryption_field(inputs)
             if "contents" in inputs:
-                inputs |= self._planner.check(old, inputs)
+                inputs |= self._planner.check(old, inputs, request.random_seed)
             if not old and isinstance(catch_ups := self._kinds[CatchUpKind.token], CatchUpKind):
                 catch_ups.inspect_new_stack(after)
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
@@ -276,7 +276,7 @@ class RucketProvider(Provider):
         elif (new := _placement(kind, inputs)) and ownership.check_placement(
             _placement(kind, old), new
         ):
-            self._unclaimed.add(urn)
+            self._unclaimed.add(request.urn)
 
     def _kind(self, types: str) -> ResourceKind:
         # A URN lists the types of all parents, followed by the resource's own type.

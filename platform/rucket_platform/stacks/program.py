@@ -10,6 +10,11 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
+from rucket_platform.tools.startup import prepare_program
+
+prepare_program()
+
+# ruff: noqa: E402 -- the call affects the imports below
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.components.kubernetes_region import IMAGE
 from rucket_platform.errors import TopologyError

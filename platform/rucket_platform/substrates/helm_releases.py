@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rich.console import Console
+lazy from rich.console import Console
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.resources import resource

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,12 +10,12 @@ from typing import TYPE_CHECKING
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates import data_directories
 from rucket_platform.substrates.container_files import ContainerFiles
-from rucket_platform.substrates.containers import Containers
 from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.local_process import LocalProcesses
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.rolling_restarts import wait_to_restart
+lazy from rucket_platform.substrates.containers import Containers
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -32,7 +33,16 @@ class LocalSubstrate:
     def __init__(self) -> None:
         self._failed_nodes: set[Path] = set()
         self._processes = LocalProcesses(self._failed_nodes)
-        self._containers = Containers(self._failed_nodes)
+        self._lock = threading.Lock()
+        self._created_containers: Containers | None = None
+
+    @property
+    def _containers(self) -> Containers:
+        """Created on first use, because importing the engine's client is slow."""
+        with self._lock:
+            if self._created_containers is None:
+                self._created_containers = Containers(self._failed_nodes)
+            return self._created_containers
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Start or restart the node as planned. See `Substrate`."""

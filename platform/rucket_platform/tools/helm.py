@@ -11,7 +11,7 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-from rich.console import Console
+lazy from rich.console import Console
 
 from rucket_platform.errors import ToolError
 from rucket_platform.tools.build_process import run_build

@@ -16,10 +16,12 @@ from rucket_platform.provider.resource_kind import (
     changed,
     require_connection,
 )
+from rucket_platform.provider.shared_clients import client_for
 from rucket_platform.topology import BUCKET_SETTINGS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from contextlib import AbstractContextManager
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.provider.properties import Properties
@@ -81,8 +83,8 @@ class BucketKind(ItemKind):
     def _admin(self) -> AdminClient:
         return AdminClient(require_connection(self._connection))
 
-    def _buckets(self) -> Buckets:
-        return Buckets(require_connection(self._connection))
+    def _buckets(self) -> AbstractContextManager[Buckets]:
+        return client_for(Buckets, require_connection(self._connection))
 
 
 def _create(buckets: Buckets, name: str) -> None:

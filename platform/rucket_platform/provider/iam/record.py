@@ -19,10 +19,12 @@ from rucket_platform.provider.resource_kind import (
     changed,
     require_connection,
 )
+from rucket_platform.provider.shared_clients import client_for
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from contextlib import AbstractContextManager
 
     from rucket_platform.clients.connection import Connection
 
@@ -125,8 +127,8 @@ class IamRecordKind(ItemKind):
         """Return the attributes of a record as the fields of a stack file."""
         return self._observe(iam, record, {})
 
-    def _iam(self) -> IamClient:
-        return IamClient(require_connection(self._connection))
+    def _iam(self) -> AbstractContextManager[IamClient]:
+        return client_for(IamClient, require_connection(self._connection))
 
     def _is_managed(self, record: Mapping[str, Any]) -> bool:
         return bool(record["Path"] == IAM_PATH)

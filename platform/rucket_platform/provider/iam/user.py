@@ -32,10 +32,12 @@ from rucket_platform.provider.resource_kind import (
     changed,
     require_connection,
 )
+from rucket_platform.provider.shared_clients import client_for
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
+    from contextlib import AbstractContextManager
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.clients.iam import IamUserRecord
@@ -157,8 +159,8 @@ class IamUserKind(ItemKind):
         recorded = state.get("access_keys", ())
         return known_keys(recorded, lambda: self._saved_keys(inputs), record.access_key_ids)
 
-    def _iam(self) -> IamClient:
-        return IamClient(require_connection(self._connection))
+    def _iam(self) -> AbstractContextManager[IamClient]:
+        return client_for(IamClient, require_connection(self._connection))
 
 
 def _declared(properties: Properties) -> set[str]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from rucket_platform.clients.boto_transport import send_through
@@ -71,20 +72,33 @@ def _is_joined(admin: AdminClient) -> bool:
 class _Reader:
     def __init__(self, admin: AdminClient) -> None:
         self._admin = admin
-        self._s3 = Buckets(admin.connection, attempt_count_max=1)
-        self._iam = IamClient(admin.connection)
-        send_through(self._s3.client, admin.transport)
-        send_through(self._iam.client, admin.transport)
-        self._own_buckets: set[str] = set()
+        self._clients = ExitStack()
         self._buckets: dict[str, dict[str, Any]] = {}
 
     def __enter__(self) -> Self:
-        self._own_buckets, self._buckets = set(self._s3.names()), self._admin.buckets()
+        self._buckets = self._admin.buckets()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._s3.client.close()
-        self._iam.client.close()
+        self._clients.close()
+
+    # Most stacks need only some of these, and the first client of a service loads its whole model.
+
+    @cached_property
+    def _s3(self) -> Buckets:
+        buckets = self._clients.enter_context(Buckets(self._admin.connection, attempt_count_max=1))
+        send_through(buckets.client, self._admin.transport)
+        return buckets
+
+    @cached_property
+    def _iam(self) -> IamClient:
+        iam = self._clients.enter_context(IamClient(self._admin.connection))
+        send_through(iam.client, self._admin.transport)
+        return iam
+
+    @cached_property
+    def _own_buckets(self) -> set[str]:
+        return set(self._s3.names())
 
     def find(self, entry: Entry, *, in_full: bool) -> Found | None:
         """Return None if the thing is absent, or if it belongs to someone else."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import secrets
 import threading
 from contextlib import suppress
 from dataclasses import replace
@@ -71,6 +72,7 @@ if TYPE_CHECKING:
 LEDGER: Final = "ledger"
 """The input in which a `ChangeCheck` keeps the state's copy of the ledger."""
 _GUARDS: Final = "guards"
+_RUN_ID: Final = "run_id"
 _IS_CONVERTED: Final = "is_converted"
 
 _NOTHING_REMOVED: Final = "No bucket or identity was removed."
@@ -94,7 +96,7 @@ class Planner:
         self._situation: Situation | None = None
         self._plan = Plan()
         self._copies: list[Ledger] = []
-        self._stack = ""
+        self._stack = self._run_id = ""
         self._item_guards: Guards = {}
         self._admitted: set[str] = set()
         self._has_recorded = False
@@ -109,8 +111,11 @@ class Planner:
 
     # --- Before anything changes
 
-    def check(self, old: Properties, inputs: Properties) -> Properties:
+    def check(self, old: Properties, inputs: Properties, seed: bytes = b"") -> Properties:
         """Announce the plan for the inputs of a `ChangeCheck`, and return its further inputs.
+
+        Args:
+            seed: The engine's random bytes, which repeat only if it applies a saved preview.
 
         Raises:
             ResourceRefused: The change is unsafe.
@@ -144,6 +149,8 @@ class Planner:
         situation = replace(situation, ledger=with_replicas(situation), backlogs=backlogs)
         expected = {each.name for each in layouts_of(old) if not self.conversion.is_pending}
         situation, self._plan = self._guarded_plan(situation, expected)
+        if self._plan.drops_things:
+            self._run_id = seed.hex() or secrets.token_hex()
         self._situation = situation
         for layout in self._removed:
             if titles := self.protected_items(layout.name):
@@ -164,6 +171,7 @@ class Planner:
             LEDGER: encode(situation.ledger),
             _GUARDS: self._remaining_guards(situation),
             _IS_CONVERTED: not self.conversion.is_pending,
+            _RUN_ID: self._run_id,
         }
 
     def _convert(self, old: Properties) -> None:
@@ -199,6 +207,13 @@ class Planner:
         if not plan.drops_things:
             return situation, plan
         resources = stack_state.read_resources(self._stack)
+        saved_ids = {(each.get("inputs") or {}).get(_RUN_ID) for each in resources}
+        if self._run_id and self._run_id not in saved_ids:
+            raise ResourceRefused(
+                "Pulumi has not saved the state of this run, so Rucket cannot check what is "
+                f"protected or retained. {_NOTHING_REMOVED} Run `up` without "
+                "PULUMI_SKIP_CHECKPOINTS."
+            )
         situation = replace(
             situation,
             guards=[*situation.guards, resource_guards(resources)],

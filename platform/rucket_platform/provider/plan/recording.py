@@ -139,7 +139,8 @@ def _revoked(situation: Situation, region: str, kept: set[str]) -> Iterator[Entr
         declaration = situation.declaration(region, entry)
         if declaration is None and situation.guard(region, entry) is not None:
             continue
-        if key_ids := tuple(key for key in _surplus(entry, declaration) if key not in kept):
+        staying = kept.union(_spared(situation, region, entry, declaration))
+        if key_ids := tuple(key for key in _surplus(entry, declaration) if key not in staying):
             yield Entry(entry.kind, entry.name, key_ids=key_ids)
         elif entry.kind in _GRANTING_KINDS and declaration is None:
             yield Entry(entry.kind, entry.name)
@@ -147,6 +148,15 @@ def _revoked(situation: Situation, region: str, kept: set[str]) -> Iterator[Entr
             dropped = {*entry.settings} - {*(declaration.settings if declaration else ())}
             if settings := tuple(name for name in _RISKY_SETTINGS if name in dropped):
                 yield Entry(entry.kind, entry.name, settings=settings)
+
+
+def _spared(situation: Situation, region: str, user: Entry, declaration: Entry | None) -> list[str]:
+    """Return the keys that the plan leaves on the server, even if the stack has lost them."""
+    contents = situation.contents.get(region)
+    if declaration is None or contents is None or user.thing not in contents.found:
+        return []
+    own = [key for key in user.key_ids if key in contents.found[user.thing].key_ids]
+    return own[max(0, len(own) - declaration.key_count) :]
 
 
 def _surplus(user: Entry, declaration: Entry | None) -> tuple[str, ...]:

@@ -21,6 +21,7 @@ from rucket_platform.provider.plan.items import CANONICAL_ID_OF, Item, split_tit
 from rucket_platform.provider.plan.ledger import Entry, Kind
 from rucket_platform.provider.plan.observation import copy_link
 from rucket_platform.provider.properties import UNKNOWN
+from rucket_platform.provider.shared_clients import sharing_clients
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 
 # A role can wait for another role that its trust policy names.
 _PARALLEL_ITEMS: Final = 32
+# A read waits for nothing, and further threads would only compete for the interpreter.
+_PARALLEL_READS: Final = 8
 
 
 class RegionItems:
@@ -45,14 +48,17 @@ class RegionItems:
         self._inputs = inputs
         self._states: dict[str, Properties] = dict(state.get("items") or {})
         self._applied: dict[str, Properties] = dict(state.get("applied") or {})
-        # If the removal of a user is refused and reverted, the user must get the same keys.
+        # If the removal of a user is refused and reverted, the user must get the same keys. An
+        # account and an IAM user can have the same name, so the keys are listed by title.
         self._former_keys: dict[str, list[dict[str, str]]] = dict(state.get("former_keys") or {})
         fields = inputs["connection"]
         connection = Connection(**fields) if isinstance(fields, dict) else None
+        self._connection = connection
 
         def saved(user: Properties) -> list[dict[str, str]]:
             on_nodes = saved_keys.of({**user, "layouts": inputs.get("layouts") or []})
-            return [*on_nodes, *self._former_keys.get(user["user"], ())]
+            titles = (item.named(user["user"]) for item in (Item.USER, Item.KEYS))
+            return [*on_nodes, *(key for it in titles for key in self._former_keys.get(it, ()))]
 
         self._kinds: Mapping[Item, ItemKind] = {
             Item.POLICY: IamPolicyKind(connection),
@@ -104,7 +110,8 @@ class RegionItems:
             else:
                 self._record(title, found.state, applied)
 
-        _for_each(list(self._states), read)
+        with sharing_clients(self._connection):
+            _for_each(list(self._states), read, _PARALLEL_READS)
 
     def apply(self) -> None:
         """Create and change the declared items. After a failure, `state` has the finished items.
@@ -122,19 +129,24 @@ class RegionItems:
 
         self._forget_undeclared()
         self.refresh()
-        for item in Item:
-            _for_each(self._titles(item), write)
+        with sharing_clients(self._connection):
+            for item in Item:
+                _for_each(self._titles(item), write, _PARALLEL_ITEMS)
 
     def _forget_undeclared(self) -> None:
         for title in self._states.keys() - self._inputs["items"].keys():
             state = self._states.pop(title)
             del self._applied[title]
             if state.get("access_keys"):
-                self._former_keys[state["user"]] = state["access_keys"]
+                self._former_keys[title] = state["access_keys"]
 
     def forget_keys(self, is_managed: Callable[[str], bool]) -> None:
         """Drop the keys of the undeclared users that an earlier `up` has finished removing."""
-        self._former_keys = {name: it for name, it in self._former_keys.items() if is_managed(name)}
+        self._former_keys = {
+            title: keys
+            for title, keys in self._former_keys.items()
+            if is_managed(split_title(title)[1])
+        }
 
     def _record(self, title: str, state: Properties, inputs: Properties) -> None:
         self._states[title], self._applied[title] = _present(state), inputs
@@ -173,7 +185,7 @@ def _present(fields: Properties) -> Properties:
     return {key: value for key, value in fields.items() if value is not None}
 
 
-def _for_each(titles: Iterable[str], work: Callable[[str], None]) -> None:
+def _for_each(titles: Iterable[str], work: Callable[[str], None], thread_count: int) -> None:
     """Work on the items in parallel, and report all failures together."""
 
     def attempt(title: str) -> str | None:
@@ -183,6 +195,6 @@ def _for_each(titles: Iterable[str], work: Callable[[str], None]) -> None:
             return f"{title}: {error}"
         return None
 
-    with ThreadPoolExecutor(_PARALLEL_ITEMS) as pool:
+    with ThreadPoolExecutor(thread_count) as pool:
         if failures := [each for each in pool.map(attempt, titles) if each is not None]:
             raise ResourceRefused("\n".join(failures))

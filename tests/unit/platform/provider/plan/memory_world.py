@@ -96,6 +96,8 @@ class MemoryWorld(logging.Handler):
             if engine.unconfirmed:
                 return Outcome(str(missing_consent(engine.unconfirmed)), is_done=False)
             self._state = inputs | further_inputs
+            if option != "skip_checkpoints":
+                self._resources.append({"type": "ChangeCheck", "urn": "", "inputs": self._state})
             self._start_nodes(list(inputs["contents"]), replicates=topology["replicate"])
             reported = {name: self._create(engine, name, inputs) for name in inputs["contents"]}
             if not is_interrupted:

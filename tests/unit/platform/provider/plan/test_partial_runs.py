@@ -27,6 +27,7 @@ def world(monkeypatch):
         ("exclude", "leaves out changes to the contents of region eu"),
         ("protect", "User ann in region eu is protected"),
         ("state_delete", "state has lost the contents of region eu"),
+        ("skip_checkpoints", "Pulumi has not saved the state of this run"),
         ("no_consent", "would erase bucket photos in region eu"),
     ],
 )
@@ -55,6 +56,19 @@ def test_protection_lets_keys_rotate(world):
     for count in (2, 1):
         users = [{"name": "ann", "access_keys": count}]
         assert _up(world, "protect", **_CONTENTS | {"users": users}).is_done
+
+
+def test_a_key_that_the_stack_has_lost_to_an_account_of_the_same_name_keeps_working(world):
+    iam_user = {"users": [{"name": "app", "iam": True}]}
+    _up(world, **iam_user)
+    (key,) = world.keys("eu", "app")
+    topology = {"replicate": False, "regions": [{"name": "eu", "users": [{"name": "app"}]}]}
+    world.run("up", topology, {}, option="skip_checkpoints")
+
+    for _ in range(2):
+        assert _up(world, **iam_user).is_done
+
+    assert world.accepts("eu", key)
 
 
 def test_an_empty_bucket_is_deleted_without_consent(world):

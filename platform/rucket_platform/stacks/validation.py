@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
-from contextlib import chdir
+from contextlib import chdir, suppress
 from typing import TYPE_CHECKING, Any
 
 import yaml
@@ -45,6 +46,11 @@ def check_stack_file(workspace: Workspace) -> None:
     file, directory = workspace.stack_file, _program_directory(workspace)
     if directory is None or not file.exists():
         return
+    # Loading the rules is a tenth of an unchanged `up`, whose program checks the file again.
+    digest, record = hashlib.sha256(file.read_bytes()).hexdigest(), workspace.valid_digest_file
+    with suppress(OSError):
+        if record.read_bytes() == digest.encode():
+            return
     root, document = _parse(file)
     topology = _topology_in(document)
     if root is None or topology is None or "environment" in document or not _is_literal(root):
@@ -52,6 +58,8 @@ def check_stack_file(workspace: Workspace) -> None:
     with chdir(directory):  # Relative paths in the stack file start there.
         mistakes = find_mistakes(topology)
     if not mistakes.errors:
+        with suppress(OSError):  # The first run of the engine creates the directory.
+            record.write_bytes(digest.encode())
         return
     located = [(_line_of(root, topology, error.path), error) for error in mistakes.errors]
     located.sort(key=lambda each: each[0])

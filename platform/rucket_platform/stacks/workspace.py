@@ -129,6 +129,11 @@ class Workspace:
         return self.state / self.stack / "authority.pem"
 
     @property
+    def valid_digest_file(self) -> Path:
+        """The file with the digest of the last stack file that had no mistake."""
+        return self.state / self.stack / "valid-stack-file"
+
+    @property
     def engine_log(self) -> Path:
         """The file with the engine's complete output from its last run."""
         return self.state / self.stack / "engine.log"

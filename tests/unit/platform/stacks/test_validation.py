@@ -142,3 +142,12 @@ def test_the_programs_reports_get_their_lines(workspace):
         "Pulumi.prod.yaml:13: buckets[1].compression: wrong",
         "eu-1: failed",
     ]
+
+
+def test_an_edit_of_a_file_that_was_valid_is_checked(workspace):
+    workspace.valid_digest_file.parent.mkdir(parents=True)
+    assert refusal(workspace, {}) == ""
+    assert workspace.valid_digest_file.exists()
+
+    for _ in range(2):
+        assert places(refusal(workspace, {"port: 9000, ": ""})) == ["6: regions[0].nodes[0].port"]

@@ -8,7 +8,7 @@ from collections import Counter
 from functools import cache
 from typing import TYPE_CHECKING
 
-from markdown_it import MarkdownIt
+lazy from markdown_it import MarkdownIt
 
 from rucket_platform.resources import resource
 

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.regions.certificate_authority import (
+from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
+lazy from rucket_platform.provider.regions.certificate_authority import (
     Identity,
     certificate_problem,
     create_ca,
@@ -20,7 +21,6 @@ from rucket_platform.provider.regions.certificate_authority import (
     needs_renewal,
     renew_ca,
 )
-from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

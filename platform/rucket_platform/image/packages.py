@@ -84,7 +84,7 @@ def server_files() -> dict[str, Path]:
             "Rucket, and check that your project has no module named rucket.py."
         )
     package = Path(spec.origin).parent
-    files = {}
+    files: dict[str, Path] = {}
     # Every `up` lists these files, and the methods of `Path` would take several times as long.
     for directory, subdirectories, names in os.walk(package):
         subdirectories[:] = sorted(name for name in subdirectories if name != "__pycache__")

@@ -154,7 +154,7 @@ def test_an_update_with_a_target_removes_no_region(project):
 def test_an_update_refuses_a_program_that_has_lost_its_deployment(project):
     root, _ = _deploy(project, data="delete")
     (project.infra / "__main__.py").write_text("")
-    before = {each["urn"] for each in _resources(project)}
+    before = {each["urn"] for each in _resources(project)} - {_urn(project, "deletion-marker")}
 
     for _ in range(2):
         assert "no longer declares the deployment" in project.pulumi(*_UP, expect=1).all

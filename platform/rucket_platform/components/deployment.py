@@ -164,10 +164,15 @@ class Deployment(pulumi.ComponentResource):
         self.monitoring, services = create_monitoring(monitored, self._child_options())
         last = [*self._guarded, *services, *endpoints, self._removals, *self._region_components]
         last += self._guard_master_keys(last)
-        DeletionGuard(
+        guard = DeletionGuard(
             stable_name(name, "deletion-guard"),
             DeletionGuardArgs(layouts),
             pulumi.ResourceOptions(parent=self, depends_on=last, deleted_with=stack_root()),
+        )
+        DeletionGuard(
+            stable_name(name, "deletion-marker"),
+            DeletionGuardArgs([]),
+            pulumi.ResourceOptions(parent=self, depends_on=[guard], deleted_with=self),
         )
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})

@@ -1,8 +1,16 @@
 """`rucket:platform:DeletionGuard`: stops an update whose program has lost its deployment.
 
-Such an update deletes the same resources as a destroy, except for the stack's root. This resource
-has the option `deleted_with` for that root, so the engine asks the provider to delete it only in an
-update. It depends on all other resources, which therefore stay if it refuses.
+The engine skips the deletion of a resource if it also deletes the resource in `deleted_with`. Two
+instances therefore show what a run leaves, without any knowledge of its options:
+
+| Run                                  | Marker, with the deployment | Guard, with the root |
+|--------------------------------------|-----------------------------|----------------------|
+| A destroy                            | skipped                     | skipped              |
+| A destroy that leaves some resources | deleted                     | deleted              |
+| An update without the deployment     | skipped                     | deleted              |
+
+The marker has no layouts, and is deleted first. The guard depends on all other resources, which
+therefore stay if it refuses.
 """
 
 from __future__ import annotations
@@ -33,6 +41,7 @@ class DeletionGuardKind(RecordKind):
 
     def __init__(self, guard: DataGuard, has_deployment: Callable[[], bool]) -> None:
         self._guard, self._has_deployment = guard, has_deployment
+        self._deployment_stays = False
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Record the regions that the last `up` has left."""
@@ -45,7 +54,8 @@ class DeletionGuardKind(RecordKind):
             ResourceRefused: A region holds data, and the operator has not given it up.
         """
         del resource_id
-        if self._has_deployment():
+        self._deployment_stays |= not state.get("layouts")
+        if self._deployment_stays or self._has_deployment():
             return
         note_update()
         try:
@@ -53,5 +63,6 @@ class DeletionGuardKind(RecordKind):
                 self._guard.check_deletion(region, None)
         except ResourceRefused as error:
             raise ResourceRefused(
-                f"The program no longer declares the deployment. {error} Nothing was changed."
+                "The program no longer declares the deployment, or a partial destroy would remove "
+                f"all of it. {error} No node was changed."
             ) from error

@@ -47,6 +47,18 @@ tests:
           - {labels: '{alertname="RucketDataDirectoryFull", region="us"}', value: 1}
           - {labels: '{alertname="RucketBackupFailing", region="eu"}', value: 1}
       - *recovered
+  - name: "Disks: a probe hangs, while the probes of another disk are only caught in flight"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_storage_sync_probe_start_timestamp_seconds{region="eu", node="a", path="/0"}', values: "0x9 590x29 0x9"}
+      - {series: 'rucket_storage_sync_probe_start_timestamp_seconds{region="eu", node="a", path="/1"}', values: "0 59+60x48"}
+    promql_expr_test:
+      - *quiet
+      - expr: count by (alertname, device) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RucketDeviceHanging", device="/0"}', value: 1}
+      - *recovered
   - name: "Settings: a node has a value that is not in force"
     interval: 1m
     input_series:

@@ -25,7 +25,9 @@ from rucket.cli.output.tolerance_text import tolerance_fields
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2
-_REMOTE_COMMAND: Final = re.compile(r"`(rucket (?:admin|cluster|geo|import) [^`]+)(?<!--help)`")
+_REMOTE_COMMAND: Final = re.compile(
+    r"`(rucket (?:admin|cluster|geo|import) [^`]+)(?<!--help)`(?! on the node)"
+)
 
 app = CommandApp()
 

@@ -54,6 +54,7 @@ async def probe_disk(
             tasks.note_activity()
         await tasks.sleep(_CONFIRMATION_INTERVAL_S if is_suspect else INTERVAL_S)
         await wait_while_dormant(tasks)
+        metrics.probing(path, clock.wall_ms())
         try:
             recent_s.append(await tasks.run_blocking(probe))
         except OperatingError, FileNotFoundError:  # Full and failed disks have their own alerts.

@@ -42,6 +42,11 @@ class SpeedMetrics:
             "is the fastest of the last three probes.",
             "path",
         )
+        self._started = gauge(
+            "rucket_storage_sync_probe_start_timestamp_seconds",
+            "Unix time at which the unfinished probe of a disk started, or 0 between the probes.",
+            "path",
+        )
         self._slow = gauge(
             "rucket_cluster_node_slow",
             "1 if the node named in the `node` label takes more than half a second to respond to "
@@ -49,9 +54,14 @@ class SpeedMetrics:
             "node",
         )
 
+    def probing(self, path: str, now_ms: int) -> None:
+        """Records the start of a probe, so that a probe which never ends is noticed."""
+        self._started.labels(path).set(now_ms / 1000)
+
     def probed(self, path: str, sync_s: float) -> None:
         """Records the sync time of a disk."""
         self._sync.labels(path).set(sync_s)
+        self._started.labels(path).set(0)
 
     def compared(self, is_slow: Mapping[str, bool]) -> None:
         """Records which nodes are slow. The series of a removed node becomes NaN."""

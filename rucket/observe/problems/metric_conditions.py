@@ -27,7 +27,7 @@ ASSUMED_SCRUB_CYCLE_S: Final = 7 * 86_400
 
 FULL_SHARE: Final = 0.03
 
-_RESTORING_JOBS: Final = (
+RESTORING_JOBS: Final = (
     JobName.REPAIR,
     JobName.ABSENT_REPLICAS,
     JobName.REGION_REPLICATION,
@@ -113,6 +113,19 @@ def certificate_expired() -> Condition:
     return Condition(find, f"time() - {_CERTIFICATE_EXPIRY} >= 0")
 
 
+def probe_unfinished_after(limit_s: float) -> Condition:
+    """Matches each disk whose probe hangs. That needs no request, and no timeout of a request."""
+    metric = "rucket_storage_sync_probe_start_timestamp_seconds"
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        for labels, started_s in context.readings.series(metric):
+            if started_s and (age_s := context.now_ms / 1000 - started_s) > limit_s:
+                yield Series({"device": labels["path"]}, age_s)
+
+    age = f"timestamp({metric}) - ({metric} > 0) > {limit_s}"
+    return Condition(find, f'label_replace({age}, "device", "$1", "path", "(.*)")')
+
+
 def free_share_below(limit: float) -> Condition:
     """Matches each device with too little free space."""
 
@@ -154,7 +167,7 @@ def with_job_label(condition: Condition) -> Condition:
 def paused_during_trouble() -> Condition:
     """Matches a paused job that restores lost data, or that frees space while a disk is full."""
     metric, across = "rucket_job_paused", "max by (region, exported_job)"
-    restoring = with_job_label(above(metric, 0, across, job=_RESTORING_JOBS))
+    restoring = with_job_label(above(metric, 0, across, job=RESTORING_JOBS))
     freeing = with_job_label(above(metric, 0, across, job=_FREEING_JOBS))
     full = either(full_below(FULL_SHARE), above("rucket_storage_data_directory_full", 0))
 

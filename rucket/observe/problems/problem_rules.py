@@ -42,6 +42,7 @@ from rucket.observe.problems.metric_conditions import (
     outage_with_free_share_below,
     outside_maintenance,
     paused_during_trouble,
+    probe_unfinished_after,
     quota_usage_at_least,
     scrub_older_than,
     with_job_label,
@@ -87,6 +88,7 @@ DATABASE_UNAVAILABLE: Final = "RucketDatabaseUnavailable"
 DEVICE_FAILED: Final = "RucketDeviceFailed"
 DEVICE_HANGING: Final = "RucketDeviceHanging"
 REPLICAS_MISSING: Final = "RucketReplicasMissing"
+JOB_PAUSED: Final = "RucketJobPaused"
 JOB_HELD: Final = "RucketJobHeld"
 REGION_UNREACHABLE: Final = "RucketRegionUnreachable"
 REGION_REFUSES_CHANGES: Final = "RucketRegionRefusesChanges"
@@ -192,9 +194,9 @@ RULES: Final = (
         DEVICE_HANGING,
         _CRITICAL,
         _MINUTE,
-        above("rucket_storage_device_hanging", 0),
+        either(above("rucket_storage_device_hanging", 0), probe_unfinished_after(7)),
         "Device {device} on node {here} is unresponsive",
-        "I/O requests to the device are not completing, so its data cannot be read.",
+        "I/O requests to the device are not completing, so requests for its data wait or fail.",
     ),
     Rule(
         "RucketDiskSlow",
@@ -251,7 +253,7 @@ RULES: Final = (
         "This node cannot decrypt some stored objects. The number of missing keys is {count}.",
     ),
     Rule(
-        "RucketJobPaused",
+        JOB_PAUSED,
         _WARNING,
         0,
         paused_during_trouble(),

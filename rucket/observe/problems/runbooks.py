@@ -152,16 +152,18 @@ RUNBOOKS: Final = {
         "Check `dmesg` and the disk's SMART status on the node.",
         "If the disk is healthy but unmounted, mount it. The server uses it again within seconds. "
         "If the device stays `failed`, correct the cause and restart the server.",
-        "In a cluster, replace a broken disk with an empty one at the same path. The node refills "
-        "it by itself.",
+        _Repair(
+            "In a cluster, replace a broken disk with an empty one at the same path. Then run "
+            "`rucket admin device replace PATH` on the node, which refills the disk."
+        ),
         "On a single server, save a failing disk if it is still readable. Stop the server, copy "
         "the directory to a new disk with `cp -a`, mount that disk at the same path, and start the "
         "server.",
         "On a single server, replace an unreadable disk with an empty one. Then run `rucket admin "
         "device replace PATH`, which lists the lost objects and shows how to proceed. To continue "
         "without a disk, see `rucket admin device forget --help`.",
-        "With other regions, the objects of a replaced disk are fetched from those regions. Do not "
-        "remove any region until the store is healthy.",
+        "With other regions, the objects of a replaced disk are fetched from the other regions. "
+        "Do not remove any region until the store is healthy.",
     ),
     "RucketDevicesUnprotected": _runbook(
         "one-machine.md#giving-an-existing-store-parity",

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _COMMAND: Final = re.compile(r"`(rucket(?:ctl)? [^`]+)`")
 _PLACEHOLDER: Final = re.compile(r"(?<= )(?:ARN|BUCKET|JOB|NODE|PATH|REGION|TARGET)(?= |$)")
 _CONSENT: Final = re.compile(r" --(?:yes|force)(?= |$)")
+_REGION: Final = re.compile(r"(?<=[^-]region )[\w-]+")
 _LOG: Final = re.compile(r"\b(?:node's|leader's|server's|its|the) log\b")
 _RESTART: Final = re.compile(r"\brestart (?:the|all|every|this)\b|, and restart\b", re.IGNORECASE)
 _NODE_COMMANDS: Final = ("admin device ", "cluster recover", "machine ", "serve", "verify")
@@ -88,6 +89,7 @@ class Deployment:
             commands=tuple(command(each) for each in problem.runbook.commands if each in printed),
         )
         description = _with_commands(problem.description, command)
+        description = _REGION.sub(lambda found: self.names.region(found[0]), description)
         return msgspec.structs.replace(problem, description=description, runbook=runbook)
 
     def command(self, text: str, node: str = "") -> str:

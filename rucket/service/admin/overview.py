@@ -28,10 +28,12 @@ from rucket.service.admin.problems import (
     is_fresh,
     unique,
     with_cluster_problems,
+    with_paused_jobs,
 )
 from rucket.service.admin.region_problems import with_region_problems
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.state.compression_totals import compression_totals
+from rucket.state.job_controls import read_job_controls
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
@@ -161,6 +163,7 @@ async def get_overview(context: GatewayContext) -> Overview:
     disks = () if context.machine is None else _disks_of(context.machine.view(), statuses)
     rows = [*known.values()] if is_cluster else []
     found = combine_problems(names, statuses, rows, context.clock.wall_ms())
+    found = with_paused_jobs(found, context.index.read(read_job_controls).paused)
     if is_cluster:
         found = with_cluster_problems(found, local_node, view)
     if disks:

@@ -8,10 +8,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.device_numbers import number_conflicts
+from rucket.model.jobs.holds import HoldReason
+from rucket.observe.problems.metric_conditions import RESTORING_JOBS
 from rucket.observe.problems.problem_rules import (
     DATABASE_UNAVAILABLE,
     DEVICE_FAILED,
     DEVICE_HANGING,
+    JOB_PAUSED,
     LEADER_MISSING,
     NODE_DOWN,
     NODE_NOT_READY,
@@ -31,7 +34,7 @@ from rucket.service.admin.device_administration import UNRESPONSIVE
 from rucket.service.admin.problem_causes import IN_MAINTENANCE
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from rucket.model.device_numbers import NumberConflict
     from rucket.model.records import ClusterNode
@@ -40,6 +43,9 @@ if TYPE_CHECKING:
 
 STATUS_AGE_MS_MAX: Final = 60_000
 """The age at which a status becomes stale. Nodes measure their status every 10 seconds."""
+
+_STATUS_LATE_MS: Final = 25_000
+"""A node that has missed two samples may be unable to report a hung data directory."""
 
 _WORKING_DEVICE_STATES: Final = frozenset({"ok", "draining", "drained"})
 _MAINTENANCE: Final = Runbook(
@@ -146,6 +152,17 @@ def with_cluster_problems(
     ]
 
 
+def with_paused_jobs(problems: Sequence[Problem], paused: Collection[str]) -> list[Problem]:
+    """Applies the pauses and resumptions that the nodes have not sampled yet."""
+    current = [
+        each
+        for each in problems
+        if each.job in paused or not (each.name == JOB_PAUSED or each.hold == HoldReason.PAUSED)
+    ]
+    jobs = (name.value for name in RESTORING_JOBS if name in paused)
+    return [*current, *(current_problem(JOB_PAUSED, {"job": name}) for name in jobs)]
+
+
 def has_quorum(view: ClusterView | None) -> bool:
     """Returns whether the node with this view of its cluster can serve requests."""
     if view is None:
@@ -181,6 +198,8 @@ def _unsampled_problems(node: str, status: NodeStatus) -> Iterator[Problem]:
                 name = DEVICE_HANGING if device.state == UNRESPONSIVE else DEVICE_FAILED
                 labels = {"device": device.path, "path": device.path, "state": device.state}
                 yield current_problem(name, labels, here=node)
+    if (status.age_ms or 0) > _STATUS_LATE_MS:
+        yield msgspec.structs.replace(_no_status(node, status), is_confirmed=False)
     if status.repair is not None:
         yield rebuilding(node)
 

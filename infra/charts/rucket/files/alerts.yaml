@@ -119,7 +119,10 @@ groups:
       description: Objects are spread over {{ $value }} directories without parity, unlike on MinIO. If one disk fails, its objects are lost. The first directory also holds all metadata.
       runbook: docs/reference/alerts.md#rucketdevicesunprotected
   - alert: RucketDeviceHanging
-    expr: rucket_storage_device_hanging > 0
+    expr: |-
+      label_replace(timestamp(rucket_storage_sync_probe_start_timestamp_seconds) - (rucket_storage_sync_probe_start_timestamp_seconds > 0) > 7, "device", "$1", "path", "(.*)")
+      or
+      rucket_storage_device_hanging > 0
     for: 1m
     labels:
       severity: critical

@@ -26,10 +26,10 @@ _STACK = Deployment("eu-central-1", _NAMES, is_cluster=True, has_regions=True)
 
 
 def _problems():
-    """Yields the problem of each rule, which knows only the labels of the rule's first metric."""
+    """Yields the problem of each rule, which knows only the labels of the rule's metrics."""
     for rule in RULES:
-        metric = re.search(r"rucket_\w+", rule.condition.promql)[0]
-        labels = dict.fromkeys(_LABELS[metric], "x")
+        names = re.findall(r"rucket_\w+", rule.condition.promql)
+        labels = {label: "x" for name in names for label in _LABELS[name]}
         for has_database in (False, True):
             yield current_problem(rule.name, labels, here="x", has_database=has_database)
 
@@ -99,14 +99,14 @@ def test_only_the_steps_for_the_deployment_remain():
 
     assert "`rucket admin device replace /mnt/a`" in server
     assert "Send the clients to another region" in server
-    assert "device replace" not in cluster
+    assert "device forget" not in cluster
     assert "region" not in cluster
 
 
 @pytest.mark.parametrize("path", ["/mnt/my disk", "/mnt/$HOME'; x", "/mnt/a`b"])
 def test_a_path_stays_one_argument(path):
     failed = current_problem("RucketDeviceFailed", {"path": path, "state": "lost"}, here="x")
-    (line,) = (it for it in commands_in(" ".join(failed.runbook.steps)) if "replace" in it)
+    (line,) = failed.runbook.commands
 
     script = f'rucket() {{ printf %s "$#:$4"; }}; {line}'
 

@@ -79,7 +79,8 @@ class Region:
             peers_named=lambda names: [n for n in self.nodes if n.name in names],
         )
         monitoring = ClusterMonitoring("one", self.one.files, members)
-        self.application = make_app(replace(gateway, monitoring=monitoring))
+        jobs: Any = SimpleNamespace(status=dict)
+        self.application = make_app(replace(gateway, monitoring=monitoring, jobs=jobs))
 
     def advance(self, seconds: int = 10, *only: MonitoredNode) -> None:
         for _ in range(seconds // 10):
@@ -210,7 +211,7 @@ async def test_a_failed_device_shows_at_once_and_becomes_critical_with_its_alert
     ("metric", "labels"),
     [
         ("rucket_cluster_clock_deviation_seconds", {"node": "two"}),
-        ("rucket_job_paused", {"job": "repair"}),
+        ("rucket_storage_sync_probe_start_timestamp_seconds", {"path": "/data"}),
         ("rucket_encryption_missing_master_keys", {}),
     ],
 )
@@ -222,6 +223,28 @@ async def test_a_region_with_any_problem_is_not_healthy(tmp_path, metric, labels
     response = await region.get("problems")
 
     assert (response["state"], len(response["problems"])) == ("degraded", 1)
+
+
+async def test_a_paused_repair_is_a_problem_from_the_pause_until_the_resumption(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+
+    await region.request("POST", "/_admin/v1/jobs/repair", b'{"paused": true}')
+    assert await region.problems() == ["Job repair is paused"]
+
+    region.one.add("rucket_job_paused", 1, job="repair")
+    region.advance()
+    await region.request("POST", "/_admin/v1/jobs/repair", b'{"paused": false}')
+    assert await region.states() == ["healthy"] * 4
+
+
+async def test_a_node_that_has_missed_two_samples_is_not_healthy(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+
+    region.advance(30, region.one, region.two)
+
+    assert await region.states() == ["degraded", "healthy", "healthy", "degraded"]
 
 
 async def test_a_brief_slowness_is_only_a_notice(tmp_path) -> None:

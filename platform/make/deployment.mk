@@ -8,6 +8,14 @@ outputs: .venv/installed ## Print endpoints and credentials as one JSON object (
 credentials: .venv/installed ## Print a region's AWS_… variables, for eval "$(make -s credentials REGION=eu)"
 	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER)) $(ARGS)
 
+.PHONY: logs
+logs: .venv/installed ## Print the logs of the nodes: make logs REGION=eu ARGS='--node eu-1 --follow'
+	@$(RUCKETCTL) logs --stack $(STACK) $(if $(REGION),--region $(REGION)) $(ARGS)
+
+.PHONY: run
+run: .venv/installed ## Run a rucket command on a node: make run REGION=eu ARGS='admin job list'
+	@$(RUCKETCTL) run --stack $(STACK) $(if $(REGION),--region $(REGION)) $(ARGS)
+
 .PHONY: secrets
 secrets: .venv/installed ## Save the master keys and all other secrets that a restore needs: make secrets OUTPUT=FILE
 	@$(RUCKETCTL) secrets --stack $(STACK) --output "$(or $(OUTPUT),$(error Set OUTPUT to the file to create))"

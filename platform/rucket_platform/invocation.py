@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 
 from rucket_platform.installation import scripts_directory, shell_name
@@ -60,6 +61,21 @@ def confirmed_command(name: str, stack: str | None = None) -> str:
     if uses_make():
         return f"{line} ARGS=--yes"
     return f"{_PROGRAM} {name} --yes" if _launcher() == PLAIN_PULUMI else f"{line} --yes"
+
+
+def stack_command(name: str, stack: str, *arguments: str) -> str:
+    """Return a `rucketctl` command line with any arguments, which also works in a checkout."""
+    return respelled(shlex.join([_PROGRAM, name, *arguments, "--stack", stack]))
+
+
+def respelled(line: str) -> str:
+    """Make a `rucketctl` command line name the program and the stack as the user does."""
+    launcher = os.environ.get(COMMAND_VARIABLE)
+    rest = line.removeprefix(_PROGRAM)
+    if selected := os.environ.get(STACK_VARIABLE) if launcher else None:
+        option = f" --stack {shlex.quote(selected)}"
+        rest = re.sub(r" --stack \S+", lambda _: option, rest, count=1)
+    return f"{shlex.quote(launcher) if launcher else program(_PROGRAM)}{rest}"
 
 
 def program(name: str) -> str:

@@ -124,6 +124,17 @@ def test_a_user_and_a_bucket_are_deleted_in_the_up_that_removes_the_first_node(p
     assert [bucket["Name"] for bucket in s3_client(outputs).list_buckets()["Buckets"]] == ["kept"]
 
 
+def _healthy_status(project: Project) -> str:
+    """The output of `status` once the new nodes have their replicas."""
+    terminal = project.terminal()
+    wait_until(
+        lambda: "needs attention" not in terminal.type("make status || true").out,
+        timeout_s=240,
+        description="a healthy region",
+    )
+    return project.run("status").out
+
+
 @pytest.mark.long
 def test_a_region_grows_and_shrinks(project: Project) -> None:
     """From three nodes to five, and to four, while clients write; each node ends with nothing
@@ -141,7 +152,7 @@ def test_a_region_grows_and_shrinks(project: Project) -> None:
     project.declare({"data": "delete", "regions": [home]})
     with _writing(_clients(project)) as written:
         project.run("up")
-    assert project.run("status").out.count("follower") == 4
+    assert _healthy_status(project).count("follower") == 4
     del home["nodes"][1]
     project.declare({"data": "delete", "regions": [home]})
     project.run("up")
@@ -171,7 +182,7 @@ def test_every_node_gives_the_same_answers(project: Project) -> None:
     for endpoint in home["endpoints"]:
         alice = s3_client({**home, "endpoints": [endpoint]}, home["users"]["alice"][0])
         assert alice.list_buckets()["Buckets"] == []
-    status = project.run("status").out
+    status = _healthy_status(project)
     assert (status.count("leader"), status.count("follower")) == (1, 2)
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import re
 import shlex
 import subprocess
 import sys
@@ -115,8 +116,15 @@ class Deployment:
         return [s3_client({**region, "endpoints": [one]}) for one in region["endpoints"]]
 
     def running_count(self) -> int:
-        """How many nodes and services `make status` shows, where all is well."""
-        return self.terminal.type("make status").out.count("running")
+        """How many nodes and services `make status` shows, all of which must be running.
+
+        A region may still report problems, such as a rebuild after the test's last change.
+        """
+        out = self.terminal.type("make status || true").out
+        failed = re.findall(r"^needs attention: (.*)", out, re.MULTILINE)
+        assert "health of " in out
+        assert all(it.startswith("region ") for line in failed for it in line.split(", ")), out
+        return re.split(r"^[A-Z]+ in \S+: ", out, flags=re.MULTILINE)[0].count("running")
 
     def pids(self) -> list[str]:
         """Those of the nodes, which a restart changes."""

@@ -92,6 +92,9 @@ def test_what_differs_on_hosts_is_told_and_mended(deployment: Deployment) -> Non
     assert "eu-eu-3" not in told
     of_server = "cat /proc/$(systemctl show --property MainPID --value rucket)/environ"
     assert "OF_OPERATOR=yes" in machines.run(host["eu-1"], of_server)
+    assert '"node":"eu-1"' in machines.run(host["eu-1"], of_server)
+    assert "scrub" in deployment.terminal.type("make run ARGS='admin job list'").out
+    assert deployment.terminal.type("make logs ARGS='--lines 2'").out.count("eu/eu-3 | ") == 2
     assert deployment.running_count() == len(NAMES)
 
 

@@ -70,6 +70,8 @@ def test_two_regions_replicate(shell: Terminal) -> None:
     lag = shell.type("kubectl -n us exec us-0 -- rucket geo status -c /etc/rucket/rucket.toml")
     assert "eu-central-1" in lag.out
     assert "equal" in shell.type("kubectl -n us exec us-0 -- rucket geo verify").out
+    assert "scrub" in shell.type("make run REGION=us ARGS='admin job list'").out
+    assert shell.type("make logs ARGS='--lines 2'").out.count("us/us-0 | ") == 2
 
 
 def test_loads_find_a_region_by_the_name_of_its_stack(shell: Terminal) -> None:

@@ -387,6 +387,10 @@ class AdminClient:
         """Remove the record of a lost device from the responding node."""
         self._request("DELETE", f"/devices/{number}")
 
+    def overview(self) -> dict[str, Any]:
+        """Return the `state` of the region, its `nodes` and its `problems`. Needs no quorum."""
+        return self._request("GET", "/overview")
+
     def jobs(self) -> dict[str, Any]:
         """Return the background jobs of all `nodes`, and the jobs that are `paused`."""
         return self._request("GET", "/jobs")

@@ -156,6 +156,7 @@ class HostRegion(Region):
                 start_timeout_s=args.start_timeout_s,
                 root_disk_paths=_root_disk_paths(node) or None,
                 owner=args.owner,
+                stack_names=self._stack_names(node.name),
                 **self._certificate(node),
                 **hosts.instance_of(node),
             ),

@@ -20,6 +20,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.settings_file.host_addresses import replication_addresses
 from rucket_platform.substrates.helm_releases import chart_digest
+from rucket_platform.substrates.stack_names import STACK_NAMES_VARIABLE
 from rucket_platform.topology import DataRemoval, pod_tls
 from rucket_platform.topology.value_checks import is_dns_name
 
@@ -85,6 +86,8 @@ class KubernetesRegion(Region):
     def _create_nodes(self) -> Sequence[HelmRelease]:
         args, pods = self._args, self._pods
         values = deep_merge(self._values(), pods.values)
+        names = {"name": STACK_NAMES_VARIABLE, "value": self._stack_names("")}
+        values["extraEnv"] = [*(values.get("extraEnv") or ()), names]
         if pod_tls.has_stack_certificate(pods, args.topology):
             assert args.certificates is not None
             issued = args.certificates.of(f"{args.region.name}/{PODS}")

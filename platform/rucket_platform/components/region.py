@@ -35,6 +35,7 @@ from rucket_platform.settings_file.geo_section import GEO, geo_address, region_a
 from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
 from rucket_platform.substrates.local_process import code_fingerprint
+from rucket_platform.substrates.stack_names import encode_names
 from rucket_platform.topology.encryption import ENCRYPTION
 
 if TYPE_CHECKING:
@@ -235,10 +236,16 @@ class Region(pulumi.ComponentResource):
                 data=args.data.value,
                 start_timeout_s=args.start_timeout_s,
                 owner=args.owner,
+                stack_names=self._stack_names(node.name),
                 **self._certificate(node),
             ),
             self._child_options(),
         )
+
+    def _stack_names(self, node: str) -> str:
+        shared = self._args.deployment
+        regions = [self._args.region] if shared is None else shared.topology.regions
+        return encode_names(pulumi.get_stack(), node, {one.s3_region: one.name for one in regions})
 
     def _certificate(self, node: topology.Node) -> dict[str, Any]:
         certificates = self._args.certificates

@@ -23,7 +23,9 @@ _EXIT_USAGE = 2
 _STACK_COMMANDS = {
     "preview": "show what `up` would change",
     "up": "deploy a stack, or repair it",
-    "status": "show the state of the nodes, replication, backups, copies and the canary",
+    "status": "show the state of a stack, and its problems with the commands that fix them",
+    "logs": "print the logs of the nodes",
+    "run": "run any `rucket` command on a node of a region",
     "compare": "list the objects that differ between buckets and their copies",
     "outputs": "print endpoints and credentials as JSON",
     "credentials": "print the environment variables for S3 clients",
@@ -38,7 +40,7 @@ _STACK_COMMANDS = {
     "reboot": "reboot the hosts one at a time",
     "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
 }
-_QUICK_COMMANDS = ("up", "preview", "status", "credentials", "outputs")
+_QUICK_COMMANDS = ("up", "preview", "status", "logs", "run", "credentials", "outputs")
 _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
 _COMMANDS = {
     "init": "create a Pulumi project from a template",

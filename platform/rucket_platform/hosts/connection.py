@@ -158,6 +158,19 @@ def command(host: Host) -> list[str]:
     return [*words, host.address if host.user is None else f"{host.user}@{host.address}"]
 
 
+def remote_command(host: Host, script: str) -> list[str]:
+    """Return the command line that runs a shell script on a host, with the caller's streams."""
+    # A new master connection would keep the caller's standard error open for another minute.
+    return _ssh_command(host, f"sh -c {shlex.quote(script)}", "ControlMaster=no")
+
+
+def _ssh_command(host: Host, remote: str, *overrides: str) -> list[str]:
+    program, *words = command(host)
+    path = f"ControlPath={_socket_directory()}/%C"
+    options = (*overrides, *_OPTIONS, path, *_host_key_options(host))
+    return [program, *(part for one in options for part in ("-o", one)), *words, "--", remote]
+
+
 def _encode[Request, Response](operation: Operation[Request, Response], request: Request) -> bytes:
     program = bundle.program(operation.program)
     line = json.dumps({"operation": operation.name, **cast("dict[str, Any]", request)})
@@ -246,17 +259,12 @@ def _was_dropped(process: subprocess.Popen[bytes], errors: _ErrorOutput) -> bool
 
 @contextmanager
 def _ssh_process(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes], _ErrorOutput]]:
-    words = command(host)
-    options = [
-        part
-        for option in (*_OPTIONS, f"ControlPath={_socket_directory()}/%C", *_host_key_options(host))
-        for part in ("-o", option)
-    ]
+    words = _ssh_command(host, _remote_command(host, script))
     # Use a file, because the persistent master connection would keep a pipe open.
     with tempfile.TemporaryFile() as errors:
         try:
             process = subprocess.Popen(
-                [words[0], *options, *words[1:], "--", _remote_command(host, script)],
+                words,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,

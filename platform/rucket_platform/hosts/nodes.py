@@ -79,7 +79,11 @@ class HostPlan:
         """
         settings = self.node.settings
         return render_unit(
-            settings.data_dir, engine, settings.sections, has_low_ports=has_low_ports(settings)
+            settings.data_dir,
+            engine,
+            settings.sections,
+            has_low_ports=has_low_ports(settings),
+            stack_names=self.node.stack_names,
         )
 
     @property

@@ -9,6 +9,7 @@ from rucket_platform.hosts.agent.layout import MOUNT_CHECK_NAME, SERVICE, SETTIN
 from rucket_platform.hosts.agent.unit_syntax import quote_path
 from rucket_platform.hosts.node_requirements import HOMES, directories_of, is_below
 from rucket_platform.resources import resource
+from rucket_platform.substrates.stack_names import names_environment
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,6 +31,7 @@ def render_unit(
     sections: Mapping[str, Mapping[str, Any]] | None = None,
     *,
     has_low_ports: bool = False,
+    stack_names: str | None = None,
 ) -> str:
     """Return the text of the unit.
 
@@ -38,10 +40,13 @@ def render_unit(
         engine: `podman` or `docker` if the node runs in a container.
         sections: The node's additional settings, which may name devices and a backup directory.
         has_low_ports: Whether the node listens on a port below 1024.
+        stack_names: The result of `encode_names`, whose names contain no character to escape.
     """
     directories = directories_of(data_dir, sections or {})
     text = _UNIT.read_text(encoding="utf-8").replace(_PROGRAM, "/opt/rucket/current/bin/rucket")
     text = _replace_line(text, "ExecStart=", f"{_MOUNT_CHECK}\nExecStart=")
+    for name, value in names_environment(stack_names).items():
+        text = _replace_line(text, "ExecStart=", f"Environment='{name}={value}'\nExecStart=")
     if engine is None:
         text = _with_access(text, directories, has_low_ports=has_low_ports)
     else:

@@ -67,6 +67,7 @@ class NodeArgs:
     authority: pulumi.Input[str | None] | None = None
     release: str | None = None
     owner: Mapping[str, Any] | None = None
+    stack_names: str | None = None
 
 
 class Node(_Resource[NodeArgs]):
@@ -325,6 +326,7 @@ class HostNodeArgs:
     root_disk_paths: list[str] | None = None
     owner: Mapping[str, Any] | None = None
     instance_id: pulumi.Input[str] | None = None
+    stack_names: str | None = None
 
 
 class HostNode(_Resource[HostNodeArgs]):

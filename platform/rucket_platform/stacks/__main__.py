@@ -7,6 +7,7 @@ import json
 import os
 import shlex
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -53,7 +54,10 @@ from rucket_platform.stacks.data_policy import (
     read_data_policy,
 )
 from rucket_platform.stacks.example_commands import deployment_lines, example_lines, region_lines
+from rucket_platform.stacks.health.problems import ask_regions, health_lines
 from rucket_platform.stacks.health.summary import findings_table, measure_stack
+from rucket_platform.stacks.node_access import select_nodes
+from rucket_platform.stacks.node_commands import print_logs, run_rucket
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.pinning import endpoint_lines, pin_endpoints
 from rucket_platform.stacks.recovery_secrets import (
@@ -78,6 +82,7 @@ from rucket_platform.stacks.status import (
     check_monitoring,
     check_nodes,
     status_table,
+    stopped_regions,
 )
 from rucket_platform.stacks.upgrades import (
     NEWER_FORMAT,
@@ -327,34 +332,55 @@ class Commands:
     def status(self) -> int:
         """Show the live status of the stack. Returns 1 if anything is wrong or unknown."""
         resources = self._engine.resources()
-        nodes = check_nodes(resources, LocalSubstrate())
-        if not nodes:
+        with ThreadPoolExecutor(1) as pool:  # An unresponsive node delays both.
+            checking = pool.submit(check_nodes, resources, LocalSubstrate())
+            deployment = self._last_deployment()
+            regions = [] if deployment is None else ask_regions(deployment, resources)
+        if not (nodes := checking.result()):
             _print(f"stack {self._workspace.stack} has no nodes")
             return 0
         # Use a wide layout in a pipe, because a table wrapped at 80 columns is hard to parse.
         width = None if sys.stdout.isatty() else _PIPE_WIDTH
         console = Console(file=unescaped(sys.stdout), width=width)
         console.print(status_table(nodes))
-        states = [(f"node {node.node} of {node.region}", node.status) for node in nodes]
+        planned = {(one.region.name, name) for one in regions for name in one.nodes_in_maintenance}
+        states = [
+            (f"node {node.node} of {node.region}", node.status)
+            for node in nodes
+            if (node.region, node.node) not in planned
+        ]
         states += self._show_services(console, resources)
         problems = [name for name, state in states if state is not NodeStatus.RUNNING]
         if certificates_due(resources):
             up = command("up", self._workspace.stack)
             console.print(f"\ncertificates must be renewed within six months: run `{up}`")
-        deployment = read_outputs(self._engine.outputs())
+        deployment = deployment or read_outputs(self._engine.outputs())
         if deployment.replicates:
-            reports = query_regions(deployment.regions)
+            silent = {one.region.name for one in regions if one.overview is None}
             console.print()
-            console.print(replication_table(reports))
-            problems += ["replication"] if replication_problems(reports) else []
+            console.print(replication_table(query_regions(deployment.regions, silent)))
         if findings := measure_stack(deployment, resources):
             console.print()
             console.print(findings_table(findings))
             problems += [one.subject for one in findings if one.verdict.needs_attention]
         self._report_pending_upgrades(deployment)
+        stack, stopped = self._workspace.stack, stopped_regions(nodes)
+        for line in health_lines(stack, regions, stopped, replicates=deployment.replicates):
+            _print(line)
+        problems += [f"region {one.region.name}" for one in regions if not one.is_fine]
         if problems:
             _print(f"\nneeds attention: {', '.join(problems)}")
         return _EXIT_FAILED if problems else 0
+
+    def logs(self, options: argparse.Namespace) -> int:
+        """Print the logs of the selected nodes."""
+        nodes = select_nodes(self._engine.resources(), options.region, options.node)
+        return print_logs(nodes, options.lines, follows=options.follow)
+
+    def run(self, options: argparse.Namespace) -> int:
+        """Run a `rucket` command on one of the selected nodes, and return its exit code."""
+        nodes = select_nodes(self._engine.resources(), options.region, options.node)
+        return run_rucket(nodes, options.arguments)
 
     def _show_services(
         self, console: Console, resources: list[dict[str, Any]]
@@ -462,6 +488,8 @@ def _run(commands: Commands, options: argparse.Namespace) -> int:
     if options.command == "compare":
         return commands.compare(options.bucket)
     run = getattr(commands, options.command)
+    if options.command in ("logs", "run"):
+        return int(run(options))
     if options.command == "away":
         return int(run(AbsenceRequest(options.regions, options.yes, options.force, options.cancel)))
     return int(run(_pin_request(options)) if options.command == "pin" else run())
@@ -486,7 +514,9 @@ def _parser() -> argparse.ArgumentParser:
         "reboot": "reboot the hosts one at a time, for example for a new kernel",
         "rollback": "roll hosts and pods back to the previous release",
         "down": "destroy the stack. Erasing its data needs `data: delete` and your consent",
-        "status": "show the state of the nodes, replication, backups, copies and the canary",
+        "status": "show the state of the stack, and its problems with the commands that fix them",
+        "logs": "print the end of the log of each node, or of the selected nodes",
+        "run": "run any `rucket` command on a node of a region, with that node's settings",
         "compare": "list the objects that differ between buckets and their copies",
         "outputs": "print endpoints and credentials as JSON",
         "env": "print the environment variables for running plain pulumi in the project",
@@ -535,6 +565,8 @@ def _parser() -> argparse.ArgumentParser:
             subparser.add_argument("--bucket", help="default: all buckets that have `copies`")
         if name in ("pin", "away"):
             (_add_pin_arguments if name == "pin" else _add_away_arguments)(subparser)
+        if name in ("logs", "run"):
+            _add_node_arguments(subparser, name)
         if name == "credentials":
             _add_credentials_arguments(subparser)
     return parser
@@ -554,6 +586,24 @@ def _add_credentials_arguments(parser: argparse.ArgumentParser) -> None:
         help="shell commands (the default), an env file, a JSON object or a Kubernetes Secret",
     )
     parser.add_argument("--name", help="name of the Kubernetes Secret (default: rucket-USER)")
+
+
+def _add_node_arguments(parser: argparse.ArgumentParser, name: str) -> None:
+    parser.add_argument("--region", help="name of the region")
+    if name == "run":
+        parser.add_argument("--node", help="default: a node of the region that responds")
+        parser.add_argument(
+            "arguments",
+            metavar="ARGUMENT",
+            nargs=argparse.REMAINDER,
+            help="the arguments of `rucket`, such as `admin job list`. Paths are those of the node",
+        )
+        return
+    parser.add_argument("--node", help="default: all nodes")
+    parser.add_argument(
+        "-n", "--lines", type=positive_int, default=100, help="lines for each node (default: 100)"
+    )
+    parser.add_argument("-f", "--follow", action="store_true", help="keep printing new lines")
 
 
 def _add_pin_arguments(parser: argparse.ArgumentParser) -> None:

@@ -17,7 +17,7 @@ from rucket_platform.stacks.status import format_size
 from rucket_platform.terminal_text import one_line
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Container, Iterable
 
     from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
     from rucket_platform.stacks.outputs import RegionOutputs
@@ -40,9 +40,14 @@ class RegionReport:
     status: GeoStatus | None
 
 
-def query_regions(regions: Iterable[RegionOutputs]) -> tuple[RegionReport, ...]:
-    """Query the replication status of each region through a ready node."""
-    return tuple(_query_region(region) for region in regions)
+def query_regions(
+    regions: Iterable[RegionOutputs], silent: Container[str] = ()
+) -> tuple[RegionReport, ...]:
+    """Query each region through a ready node, except the regions that are known to be `silent`."""
+    return tuple(
+        RegionReport(one.name, one.endpoints[0], None) if one.name in silent else _query_region(one)
+        for one in regions
+    )
 
 
 def replication_table(reports: tuple[RegionReport, ...]) -> Table:

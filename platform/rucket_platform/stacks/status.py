@@ -112,6 +112,18 @@ def check_nodes(
     return tuple(replace(node, role=roles.get((node.region, node.node), "")) for _, node in views)
 
 
+def stopped_regions(nodes: Iterable[NodeView]) -> dict[str, str]:
+    """Return the names of the nodes of each region in which all nodes are known to have stopped."""
+    regions: dict[str, list[NodeView]] = {}
+    for node in nodes:
+        regions.setdefault(node.region, []).append(node)
+    return {
+        region: ", ".join(node.node for node in members)
+        for region, members in regions.items()
+        if all(node.status in (NodeStatus.DEAD, NodeStatus.ABSENT) for node in members)
+    }
+
+
 def check_endpoints(
     resources: Iterable[Mapping[str, Any]], load_balancers: LoadBalancers
 ) -> tuple[EndpointView, ...]:

@@ -49,6 +49,7 @@ from rucket_platform.substrates.node_files import NodeFiles, digest, write_priva
 from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.rolling_restarts import ensure_rolling, with_time_to_join
+from rucket_platform.substrates.stack_names import names_environment
 from rucket_platform.substrates.start_check import (
     CHECK_TIMEOUT_S,
     is_conclusive,
@@ -276,6 +277,7 @@ def _create(
             ),
             Mount(data_dir, data_dir, "bind"),
         ],
+        "environment": names_environment(plan.stack_names),
         "read_only": True,
         "tmpfs": {"/tmp": "size=64m"},
         "cap_drop": ["ALL"],

@@ -26,7 +26,7 @@ from rucket_platform.substrates.process_identity import (
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 _KILL_TIMEOUT_S = 10.0
 _READY_POLL_S = 0.03
@@ -68,6 +68,7 @@ class DetachedProcess:
         timeout_s: float,
         stop_timeout_s: float,
         release: str | None = None,
+        variables: Mapping[str, str] | None = None,
     ) -> None:
         """Start the process and wait until it is ready. If the wait times out, stop the process.
 
@@ -78,6 +79,7 @@ class DetachedProcess:
             timeout_s: The maximum time to wait for readiness.
             stop_timeout_s: The timeout for `stop`.
             release: The fingerprint of the process's code, which is recorded.
+            variables: Additional environment variables.
 
         Raises:
             SubstrateError: The command could not be run.
@@ -94,7 +96,7 @@ class DetachedProcess:
                     stdout=log,
                     stderr=log,
                     cwd=self.files.directory,
-                    env=process_environment(),
+                    env={**process_environment(), **(variables or {})},
                     start_new_session=True,
                 )
             except OSError as error:

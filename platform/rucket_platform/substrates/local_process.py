@@ -27,6 +27,7 @@ from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.process_identity import live_process
 from rucket_platform.substrates.rolling_restarts import ensure_rolling, with_time_to_join
+from rucket_platform.substrates.stack_names import names_environment
 from rucket_platform.substrates.start_check import (
     CHECK_TIMEOUT_S,
     is_conclusive,
@@ -161,6 +162,7 @@ class LocalProcesses:
             timeout_s=plan.start_timeout_s,
             stop_timeout_s=_stop_timeout_s(files),
             release=plan.release,
+            variables=names_environment(plan.stack_names),
         )
 
 

@@ -51,6 +51,7 @@ class NodePlan:
         former_directories: The node's data directories at the last successful deployment.
         deletes_data: Whether directories that the node no longer uses are erased.
         release: The fingerprint of the code that a local process must run, or None for any code.
+        stack_names: The result of `encode_names`. The node gets it at its next start.
     """
 
     region: str
@@ -65,6 +66,7 @@ class NodePlan:
     former_directories: tuple[str, ...] = ()
     deletes_data: bool = False
     release: str | None = None
+    stack_names: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Reports the age of a stack's backups, and the findings of its canary."""
+"""Reports the problems of a stack's regions, the age of its backups, and its canary's findings."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from rucket_platform.stacks.health.backups import backup_finding, regions_with_b
 from rucket_platform.stacks.health.canary import canary_finding
 from rucket_platform.stacks.health.finding import Finding, Verdict
 from rucket_platform.stacks.health.metrics import canary_metrics, has_canary, region_metrics
+from rucket_platform.stacks.health.problems import cause_lines, causes_of
 from rucket_platform.verify.results import Area, Check, CheckEnded, Evidence, Status
 
 if TYPE_CHECKING:
@@ -44,11 +45,24 @@ def health_checks(subject: Subject, runner: Runner, timeout_s: float) -> Iterato
         return runner.retry(lambda: _evidence(measure(region)), timeout_s)
 
     backed_up = regions_with_backups(resources)
-    for region in subject.regions:
+    for region in subject.regions if subject.is_stack else ():
+        problems = partial(runner.retry, partial(_check_problems, region), timeout_s)
+        yield Check(Area.HEALTH, region.name, "Current problems", problems)
         if region.name in backed_up:
             yield Check(Area.BACKUPS, region.name, "Newest backup", partial(run, backup, region))
         if has_canary(resources):
             yield Check(Area.CANARY, region.name, "Canary's findings", partial(run, canary, region))
+
+
+def _check_problems(region: Region) -> Evidence:
+    overview = region.admin().overview()
+    if causes := causes_of(overview):
+        lines = (line for cause in causes for line in cause_lines(cause, region.name))
+        is_unknown = not overview["problems"] and overview["state"] == "unknown"
+        raise CheckEnded("\n".join(lines), Status.UNCHECKED if is_unknown else Status.FAILED)
+    notices = "".join(f" Notice: {one.summary}." for one in causes_of(overview, "notices"))
+    status = Status.PASSED if overview["state"] == "healthy" else Status.WARNING
+    return Evidence(f"The region reports no problem.{notices}", status, str(overview["state"]))
 
 
 def _evidence(finding: Finding) -> Evidence:

@@ -21,6 +21,7 @@ class Area(StrEnum):
     NODES = "Nodes"
     ACCESS = "Access"
     CERTIFICATES = "Certificates"
+    HEALTH = "Health"
     REDUNDANCY = "Redundancy"
     DECLARATIONS = "Declared settings"
     REPLICATION = "Replication"

@@ -34,6 +34,7 @@ else
 fi
 set -- $RUCKET_ENGINE_OPTIONS "$@"
 for name in $(env | grep -o '^RUCKET__[A-Z0-9_]*'); do set -- --env="$name" "$@"; done
+[ -z "$RUCKET_STACK_NAMES" ] || set -- --env=RUCKET_STACK_NAMES "$@"
 volumes=${{{volumes}:-{settings}/volumes}}
 [ -e "$volumes" ] || volumes={settings}/data_dir
 [ ! -e "$volumes" ] || while IFS= read -r path; do

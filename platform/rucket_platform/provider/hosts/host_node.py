@@ -61,6 +61,7 @@ class HostNodeKind(ResourceKind):
         "owner": False,
         "root_disk_paths": False,
         "instance_id": False,
+        "stack_names": False,
         **dict.fromkeys(CERTIFICATE, False),
     }
     desired: Mapping[str, str] = _DESIRED
@@ -196,6 +197,7 @@ def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
             ),
             start_timeout_s=float(inputs["start_timeout_s"]),
             certificate=certificate_of(inputs),
+            stack_names=inputs.get("stack_names"),
         ),
         release=inputs["release"],
         hosts={name: host_of(host) for name, host in inputs["hosts"].items()},

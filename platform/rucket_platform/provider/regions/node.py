@@ -77,6 +77,7 @@ class NodeKind(ResourceKind):
         "image": False,
         "owner": False,
         "release": False,
+        "stack_names": False,
         **dict.fromkeys(CERTIFICATE, False),
     }
     desired: Mapping[str, str] = _DESIRED
@@ -179,6 +180,7 @@ def _plan(inputs: Properties) -> NodePlan:
         start_timeout_s=float(inputs["start_timeout_s"]),
         image=inputs.get("image"),
         release=inputs.get("release"),
+        stack_names=inputs.get("stack_names"),
         certificate=certificate_of(inputs),
     )
 

@@ -187,4 +187,7 @@ def test_verify_reports_the_canary(monkeypatch, text, status):
 
     runner.run([list(health_checks.health_checks(subject, runner, 0))], None, is_watched=False)
 
-    assert [(one.area, one.status) for one in runner.results] == [(Area.CANARY, status)]
+    assert [(one.area, one.status) for one in runner.results] == [
+        (Area.HEALTH, Status.UNCHECKED),  # No node of this region responds.
+        (Area.CANARY, status),
+    ]

@@ -60,6 +60,11 @@ def test_a_refused_first_key_is_no_repetition():
     check(run_seed(20207))
 
 
+@pytest.mark.slow
+def test_moving_a_home_back_after_a_declaration_is_no_repetition():
+    check(run_seed(20751))
+
+
 def test_the_same_seed_sends_the_same_requests():
     first, second = ([str(call) for call in run_seed(4).history.calls] for _ in range(2))
     assert first == second

@@ -59,7 +59,9 @@ def _change_may_wait(evidence: Evidence, call: Call) -> bool:
         return True
     if not (absent := order.doubtful_peers(call)):
         return False
-    if call.effect is Effect.CREATION or evidence.setting(call.subject, call.item).repeats(call):
+    may_have_moved = call.item == PLACEMENT and _follows_declaration(evidence, call)
+    repeats = not may_have_moved and evidence.setting(call.subject, call.item).repeats(call)
+    if call.effect is Effect.CREATION or repeats:
         return _may_have_unconfirmed_change(evidence, call, absent)
     creations = order.creations(call)
     is_new = creations and not any(
@@ -111,14 +113,19 @@ def _may_lack_home(evidence: Evidence, call: Call) -> bool:
     if any(it.started_s <= call.ended_s and call.started_s <= order.end_s(it) for it in moves):
         return True
     homes = {it.region for it in order.creations(call)} | {it.value for it in moves}
-    if not homes or any(it.started_s <= call.ended_s for it in schedule.absences):
-        homes = set(schedule.regions)  # A declaration moves the homes.
+    if not homes or _follows_declaration(evidence, call):
+        homes = set(schedule.regions)
     # Nobody can tell whether the home region has decided a request that its crash interrupted.
     is_interrupted = any(
         it.region in homes and call.started_s <= it.started_s <= call.ended_s
         for it in schedule.downtimes
     )
     return is_interrupted or not homes.isdisjoint(order.doubtful_peers(call))
+
+
+def _follows_declaration(evidence: Evidence, call: Call) -> bool:
+    """Whether `rucket geo away` may have moved the homes, which no call in the history shows."""
+    return any(it.started_s <= call.ended_s for it in evidence.schedule.absences)
 
 
 def _has(evidence: Evidence, call: Call, setting: str) -> bool:

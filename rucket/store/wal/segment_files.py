@@ -26,6 +26,9 @@ SUFFIX = ".wal"
 _TEMPORARY_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _ON_DEMAND_SIZE_BYTES = 4 * 1024 * 1024
+_UNSYNCED_BYTES_MAX = 4 * 1024 * 1024
+"""A commit's sync waits on the device behind the zeros, so they are written in small steps."""
+
 _KEPT_FREE_BYTES = 512 * 1024
 """The space that a reduced segment leaves for the index, which must still apply the records."""
 
@@ -189,7 +192,9 @@ class SegmentFiles:
         try:
             for offset in range(0, size_bytes, len(_ZEROS)):
                 file.write_at(offset, [_ZEROS[: size_bytes - offset]])
-            file.sync_data()
+                end = offset + len(_ZEROS)
+                if end >= size_bytes or end % _UNSYNCED_BYTES_MAX == 0:
+                    file.sync_data()
         except OperatingError:
             file.close()
             self._disk.remove(path)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, override
 
 import pytest
 
-from rucket.disk.os_disk import OsDisk
+from rucket.disk.os_disk import OsDisk, OsFile
 from rucket.store.wal.segment_files import SegmentFiles
 
 if TYPE_CHECKING:
@@ -46,3 +46,15 @@ def test_a_spare_segment_takes_a_small_part_of_a_small_disk(
 
     assert spare.size_bytes == expected_mib * _MIB
     assert [path.stat().st_size for path in tmp_path.iterdir()] == [spare.size_bytes]
+
+
+def test_the_zeros_of_a_spare_reach_the_disk_in_small_steps(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A single sync of 64 MiB stalled the commits of all users for about 100 ms."""
+    synced_sizes: list[int] = []
+    monkeypatch.setattr(OsFile, "sync_data", lambda file: synced_sizes.append(file.size_bytes()))
+
+    SegmentFiles(OsDisk(), str(tmp_path), 10 * _MIB).create_spare().file.close()
+
+    assert synced_sizes == [4 * _MIB, 8 * _MIB, 10 * _MIB]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from rucket.model.errors import (
     S3Error,
     SlowDown,
@@ -148,8 +150,7 @@ class S3Requests:
             or (target.bucket, requester.share_name, requester.canonical_id)
             not in limiter.unlimited
             or COPY_SOURCE in headers
-            or route.name == "PostObject"
-        ):
+        ) and route.name != "PostObject":
             await self._metering.admit(exchange, requester, headers, route.name)
             if exchange.meter is not None:
                 context = exchange.meter.context_for(context)
@@ -186,6 +187,8 @@ class S3Requests:
             body,
             put_guard,
         )
+        if route.name == "PostObject":
+            request = replace(request, admit_form=partial(self._metering.admit_form, exchange))
         if target.key and (target.key[0] == "/" or route.name in SOURCE_HEADERS):
             request = await self._resolve_keys(exchange, request, route.name)
         if query.pairs:

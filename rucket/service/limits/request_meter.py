@@ -147,7 +147,12 @@ class RequestMeter:
             size_bytes = math.inf if is_unsized else self._unpaced_bytes + remaining_bytes
             await self._upload.start(self._upload_limits, self._requester, size_bytes)
 
-    async def pace_upload(self, size_bytes: int, remaining_bytes: int, *, has_ended: bool) -> None:
+    def record_received(self, size_bytes: int, remaining_bytes: int) -> None:
+        """Notes data that has been read from the client. See `before_receiving`."""
+        self._unpaced_bytes += size_bytes
+        self._remaining_bytes = remaining_bytes
+
+    async def pace_upload(self, *, has_ended: bool) -> None:
         """Waits until received data is within the limits.
 
         Data that precedes the authorization, such as the start of a form, is charged afterwards.
@@ -155,8 +160,6 @@ class RequestMeter:
         Raises:
             SlowDown: The request has had to pay its deposit again, and has been refused.
         """
-        self._unpaced_bytes += size_bytes
-        self._remaining_bytes = remaining_bytes
         if self._is_authorized:
             await self.finish_upload()
         elif has_ended and self._deposit:

@@ -12,6 +12,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from rucket.model.errors import S3Error
 from rucket.ports.asgi import IS_FORWARDED, SOCKET_BUFFER, USE_SMALL_BUFFERS
 from rucket.service.authorization.decision import DecisionTrail
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.service.limits.turns import Turn
     from rucket.service.overload.admission_queue import AdmissionQueue
     from rucket.wire.s3.exchange import Exchange
-    from rucket.wire.s3.protocol.operation import S3Response
+    from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 COPY_SOURCE: Final = "x-amz-copy-source"
 
@@ -59,7 +61,7 @@ class Metering:
         Raises:
             SlowDown: The request has waited for too long, or its queue is full.
         """
-        is_form, source_bucket = operation == "PostObject", _source_bucket(headers)
+        source_bucket = _source_bucket(headers)
         is_forwarded = exchange.scope.get(IS_FORWARDED)
         if exchange.method == PREFLIGHT or (is_forwarded and source_bucket is None):
             return
@@ -68,7 +70,7 @@ class Metering:
             has_limits = limits_of(exchange.bucket, requester) or (
                 source_bucket is not None and limits_of(source_bucket, requester)
             )
-            if not (has_limits or is_form):
+            if not has_limits:
                 return
             meter = exchange.meter = self._create_meter(exchange, operation)
         if exchange.trail is None:
@@ -78,8 +80,16 @@ class Metering:
             meter.admit_forwarded(requester)
             return
         exchange.incoming.meter = meter
-        if not is_form:  # A form names its signer later.
-            await meter.admit(requester)
+        await meter.admit(requester)
+
+    async def admit_form(self, exchange: Exchange, request: S3Request) -> S3Request:
+        """Like `admit`, for a form whose fields have been read. See `S3Request.admit_form`."""
+        await self.admit(exchange, request.requester, {}, "PostObject")
+        if exchange.meter is None:
+            return request
+        incoming = exchange.incoming
+        exchange.meter.record_received(incoming.received_bytes, incoming.announced_bytes())
+        return replace(request, meter=exchange.meter, trail=exchange.trail)
 
     def record_flood(self, exchange: Exchange, turn: Turn) -> None:
         """Counts an upload that a full queue has refused toward a flood of its access key."""

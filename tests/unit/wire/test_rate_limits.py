@@ -13,10 +13,15 @@ import pytest
 
 from rucket.net.http.request_body import SMALL_BUFFER_BYTES, SizedBody
 from rucket.net.http.response_head import render_response_head
+from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.service.geo.requests.bucket_placement import PlacementChange, set_bucket_placement
+from rucket.service.limits.request_meter import MeteredRequest, RequestMeter
+from rucket.service.limits.request_waits import ClientTraits
+from rucket.service.limits.turns import FORWARDED_COPIES_PER_USER_MAX
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.wire.app import make_app
+from rucket.wire.s3 import metering
 from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.in_process_client import HOST, Client, Transfer
 from tests.unit.wire.form_parts import FILE, HEADERS, field
@@ -206,6 +211,12 @@ async def test_a_form_counts_once_and_is_paced(scope):
         assert await store.duration_s(store.nobody, *form(bytes(50_000))) == pytest.approx(4, 0.05)
 
 
+async def test_a_form_without_limits_needs_no_meter(monkeypatch):
+    monkeypatch.setattr(metering, "RequestMeter", None)
+    async with Store() as store:
+        assert await store.outcomes(store.nobody, 1, *form()) == [204]
+
+
 async def test_a_read_that_is_attempted_twice_counts_once():
     async with Store() as store:
         await store.limit_bucket(read_requests_per_s=2)
@@ -369,6 +380,33 @@ class HomeRegion:
 
     def close(self):
         """There is no connection."""
+
+
+async def test_few_limited_copies_of_a_user_block_threads_for_forwarded_requests():
+    async with Store() as store:
+        await store.limit_bucket(write_bytes_per_s=MIB)
+        limiter, running_counts = store.gateways[0]._limiter, []
+        request = MeteredRequest(
+            "PUT",
+            "bucket",
+            is_object_upload=False,
+            client=ClientTraits(0, has_total_timeout=False),
+            release_slot=lambda: None,
+            use_small_buffers=None,
+            socket_buffer=None,
+        )
+
+        async def copy():
+            meter = RequestMeter(limiter, request)
+            await meter.admit(ANONYMOUS)
+            await meter.start_forwarded_copy("bucket")
+            running_counts.append(limiter.forwarded_copies.total())
+            await store.tasks.sleep(100)
+            meter.close()
+
+        await asyncio.gather(*(copy() for _ in range(20)))
+        assert (len(running_counts), max(running_counts)) == (20, FORWARDED_COPIES_PER_USER_MAX)
+        assert not limiter.forwarded_copies
 
 
 async def test_a_forwarded_read_counts_once_if_the_other_region_allows_it():

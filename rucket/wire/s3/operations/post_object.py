@@ -87,12 +87,13 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     refuse_unsupported_headers(request.method, "PostObject", headers)
     redirect = _redirect(fields)
     form_request = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
-    if request.meter is not None:
-        await request.meter.admit(requester)
-        context = request.meter.context_for(context)
+    if request.admit_form is not None:
+        form_request = await request.admit_form(form_request)
+    if (meter := form_request.meter) is not None:
+        context = meter.context_for(context)
     bucket = await context.index.resolve(bucket_of, context, form_request, "PostObject")
-    if request.meter is not None:
-        await request.meter.start_form()
+    if meter is not None:
+        await meter.start_form()
     encryption = await encryption_of_write(form_request, context, bucket)
     metadata = new_metadata(context, bucket, requester, describe_object(form_request, context))
     body, condition = ChecksummedBody(FormFile(form, headers, size_range)), write_condition(headers)

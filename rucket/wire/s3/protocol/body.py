@@ -133,7 +133,7 @@ class IncomingBytes:
             SlowDown: a rate limit has refused the request.
         """
         if self.meter is not None:
-            await self.meter.before_receiving(self.received_bytes, self._announced_bytes())
+            await self.meter.before_receiving(self.received_bytes, self.announced_bytes())
         self._has_started = True
         if self._remaining_s <= 0:
             self.has_ended = True
@@ -157,16 +157,16 @@ class IncomingBytes:
         self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
         if self.meter is not None:
-            remaining_bytes = 0 if self.has_ended else self._announced_bytes()
-            await self.meter.pace_upload(size_bytes, remaining_bytes, has_ended=self.has_ended)
+            self.meter.record_received(size_bytes, self.announced_bytes())
+            await self.meter.pace_upload(has_ended=self.has_ended)
         return data
 
-    def _announced_bytes(self) -> int:
+    def announced_bytes(self) -> int:
         """Returns the amount of data that the client has announced but not yet sent."""
         total_bytes = _declared_length_bytes(self._headers) or _declared_length_bytes(
             self._headers, _DECODED_LENGTH
         )
-        return max(total_bytes - self.received_bytes, 0)
+        return 0 if self.has_ended else max(total_bytes - self.received_bytes, 0)
 
     def assume_started(self) -> None:
         """Notes that the client has stopped waiting for ``100 Continue``, and sends its body."""

@@ -98,6 +98,8 @@ class S3Request(msgspec.Struct, frozen=True):
         read_condition: if set, supplies the value of every policy condition key. See
             `rucket.wire.s3.isolated_reads`.
         meter: set if a rate limit may apply to the request.
+        admit_form: set for a form upload. It applies the rate limits once the form has named its
+            signer, and returns the request with its meter.
     """
 
     method: str
@@ -123,6 +125,7 @@ class S3Request(msgspec.Struct, frozen=True):
     version: VersionName | None = None
     read_condition: Callable[[ConditionContext, str], Sequence[str] | None] | None = None
     meter: RequestMeter | None = None
+    admit_form: Callable[[S3Request], Awaitable[S3Request]] | None = None
 
 
 class S3Response(msgspec.Struct):

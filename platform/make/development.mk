@@ -11,11 +11,20 @@ setup: .venv/installed ## Create .venv with the dependencies of Rucket, its test
 	if [ "$?" = pyproject.toml ]; then test -L .venv || install_rucket; exit; fi
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || { echo "Rucket needs Python 3.15 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.15 …" >&2; exit 1; }
 	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which other checkouts may be using, so it was not rebuilt. Run make in the checkout that owns it." >&2; exit 1; }
-	echo "Setting up .venv with $$($(PYTHON) --version) (one to two minutes) …"
+	echo "Setting up .venv with $$($(PYTHON) --version) (about a minute) …"
 	$(PYTHON) -m venv --clear .venv
-	.venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-compile --require-hashes -r platform/locks/dev.txt
-	# pip would compile on one core. Some packages ship files that are not valid for this Python.
-	.venv/bin/python -W ignore -m compileall -qq -j 0 .venv/lib || true
+	pip_install() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-compile --require-hashes -r "$$1"; }
+	pip_install platform/locks/installer.txt
+	# uv needs a third of pip's CPU time, but it ignores a mirror or a proxy in pip's configuration.
+	if [[ $$(.venv/bin/python -m pip config list) =~ \.(index-url|no-index|proxy)= ]]; then
+		pip_install platform/locks/dev.txt
+	elif ! .venv/bin/uv pip install --quiet --system-certs --python .venv/bin/python --require-hashes -r platform/locks/dev.txt; then
+		echo "uv could not install the dependencies. Trying pip instead …"
+		pip_install platform/locks/dev.txt
+	fi
+	# Compile Rucket too, because otherwise every process of the first deployment would do so. The excluded
+	# packages are large and rarely imported. Some packages ship files that are not valid for this Python.
+	.venv/bin/python -W ignore -m compileall -qq -j 0 -x '/(debugpy|mypyc?|playwright|plotly|SelfTest)/' .venv/lib rucket platform/rucket_platform || true
 	install_rucket
 
 .PHONY: format

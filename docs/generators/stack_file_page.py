@@ -4,13 +4,14 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.provider.change_classes import as_markdown
-from rucket_platform.settings_file.stack_fields import sections
+from rucket_platform.settings_file.stack_fields import field_changes, sections
 from rucket_platform.settings_file.stack_schema import stack_schema
+from rucket_platform.settings_file.top_level import TOP_LEVEL_FIELDS
+from rucket_platform.topology.change_classes import CHANGES
 from rucket_platform.topology.setting_checks import REGION_WIDE_SETTINGS
 
 if TYPE_CHECKING:
-    from rucket_platform.settings_file.stack_models import Section
+    from rucket_platform.settings_file.stack_values import Section
 
 ROOT = Path(__file__).parents[2]
 
@@ -100,7 +101,22 @@ def page() -> str:
             f"## {model.__name__}\n\n{', '.join(places)}: {schema['description']}\n\n"
             f"| Field | Type | Default | Description |\n|---|---|---|---|\n{''.join(rows)}"
         )
-    return "\n".join([*parts, _CHANGES, as_markdown()])
+    return "\n".join([*parts, _CHANGES, _change_table()])
+
+
+def _change_table() -> str:
+    top_level = [f"buckets[].{name}" for name in TOP_LEVEL_FIELDS]
+    omitted = ("buckets[]", "users[]", *(f"regions[].{path}" for path in top_level))
+    fields = {
+        path: changes
+        for path, changes in field_changes().items()
+        if path in top_level or not path.startswith(omitted)
+    }
+    rows = ["| fields | class | effect |\n|---|---|---|\n"]
+    for change in CHANGES:
+        paths = ", ".join(f"`{path}`" for path, changes in fields.items() if change in changes)
+        rows.append(f"| {paths} | {change.kind} | {change.text} |\n")
+    return "".join(rows)
 
 
 def _type(field: dict[str, Any]) -> str:

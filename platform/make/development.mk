@@ -59,8 +59,8 @@ docs: .venv/installed site ## Build the documentation site, and check its links,
 	@$(PYTEST) $(DOCUMENTATION_TESTS)
 
 .PHONY: docs-pages
-docs-pages: .venv/installed ## Regenerate the alerts and the references for settings, metrics, the CLI, S3 operations and the admin API
-	@for page in alerts settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
+docs-pages: .venv/installed ## Regenerate the derived source files, the alerts and the references for settings, metrics, the CLI, S3 operations and the admin API
+	@for page in derived_sources alerts settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
 	@.venv/bin/python -m tests.contract.promises
 
 .PHONY: site

@@ -38,6 +38,7 @@ __all__ = [
 if TYPE_CHECKING:
     from rucket_platform.components.deployment import Deployment
     from rucket_platform.components.host_address import HostAddress
+    from rucket_platform.settings_file.admin_fields import RateLimits
     from rucket_platform.settings_file.stack_models import (
         Backup,
         Bucket,
@@ -54,7 +55,6 @@ if TYPE_CHECKING:
         Notification,
         OidcProvider,
         Policy,
-        RateLimits,
         Region,
         Role,
         Stack,

@@ -499,14 +499,6 @@ class AdminClient:
             return False
         return not contents["buckets"] and not contents["users"]
 
-    def quota(self, bucket: str) -> dict[str, Any]:
-        """Return a bucket's quota, including the limits `max_bytes` and `max_objects`."""
-        return self._request("GET", f"/buckets/{quote(bucket, safe='')}/quota")
-
-    def change_quota(self, bucket: str, limits: Mapping[str, object]) -> None:
-        """Change the given limits, and keep the others. None removes a limit."""
-        self._request("PUT", f"/buckets/{quote(bucket, safe='')}/quota", limits)
-
     def setting(self, path: str) -> dict[str, Any]:
         """Return the fields of a setting. The result is empty if the release lacks the setting."""
         try:

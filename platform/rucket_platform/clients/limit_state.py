@@ -1,24 +1,21 @@
-"""Reads and writes the declared rate limits, account quotas and compression choices."""
+"""Reads and writes the declared settings that the admin API manages."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from rucket_platform.topology.model import COMPRESSION_FIELDS, QUOTA_LIMITS, RATES
+from rucket_platform.topology.admin_settings import ADMIN_SETTINGS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from rucket_platform.clients.admin import AdminClient
-
-_RATE_LIMITS: Final = "rate_limits"
-_FLAT_DOCUMENTS: Final = {"quota": QUOTA_LIMITS, "compression": COMPRESSION_FIELDS}
-_DEFAULTS: Final[Mapping[str, Any]] = {_RATE_LIMITS: {}, "compress_encrypted": False}
+    from rucket_platform.topology.admin_settings import AdminSetting
 
 
 class Limits:
-    """The limits of one bucket, account or IAM user, under their names in a stack file."""
+    """The admin settings of one bucket, account or IAM user, under their names in a stack file."""
 
     def __init__(self, admin: AdminClient, *segments: str) -> None:
         self._admin = admin
@@ -37,13 +34,19 @@ class Limits:
     def observe(self, names: Collection[str]) -> dict[str, Any]:
         """Return the current value of each named setting."""
         observed: dict[str, Any] = {}
-        if _RATE_LIMITS in names:
-            found = self._admin.setting(f"{self._path}/rate-limits")
-            observed[_RATE_LIMITS] = {rate: found[rate] for rate in RATES if found.get(rate)}
-        for document, fields in _FLAT_DOCUMENTS.items():
-            if keys := [key for key in fields if key in names]:
-                found = self._admin.setting(f"{self._path}/{document}")
-                observed |= {key: found.get(fields[key], _DEFAULTS.get(key)) for key in keys}
+        for setting in ADMIN_SETTINGS:
+            if keys := [key for key in _keys(setting) if key in names]:
+                found = self._admin.setting(f"{self._path}/{setting.name}")
+                values = {
+                    key: found.get(field, _absent(setting, key))
+                    for key, field in setting.fields.items()
+                }
+                if setting.table:
+                    given = {
+                        key: it for key, it in values.items() if it is not _absent(setting, key)
+                    }
+                    values = {setting.table: given}
+                observed |= {key: values[key] for key in keys}
         return observed
 
     def configure(self, settings: Mapping[str, Any]) -> None:
@@ -53,13 +56,24 @@ class Limits:
         is finalized. Removing a declaration that the region has refused must still succeed.
         """
         current = self.observe(settings)
-        wanted = {key: _DEFAULTS.get(key) if it is None else it for key, it in settings.items()}
-        changes: dict[str, Any] = {
-            key: value for key, value in wanted.items() if value != current[key]
-        }
-        if _RATE_LIMITS in changes:
-            rates = {rate: changes[_RATE_LIMITS].get(rate) for rate in RATES}
-            self._admin.change_setting(f"{self._path}/rate-limits", rates)
-        for document, fields in _FLAT_DOCUMENTS.items():
-            if values := {field: changes[key] for key, field in fields.items() if key in changes}:
-                self._admin.change_setting(f"{self._path}/{document}", values)
+        for setting in ADMIN_SETTINGS:
+            wanted = {
+                key: _absent(setting, key) if settings[key] is None else settings[key]
+                for key in _keys(setting)
+                if key in settings
+            }
+            changes = {key: value for key, value in wanted.items() if value != current[key]}
+            if setting.table in changes:
+                changes = {key: changes[setting.table].get(key) for key in setting.fields}
+            if changes:
+                fields = {setting.fields[key]: value for key, value in changes.items()}
+                self._admin.change_setting(f"{self._path}/{setting.name}", fields)
+
+
+def _keys(setting: AdminSetting) -> list[str]:
+    return [setting.table] if setting.table else list(setting.fields)
+
+
+def _absent(setting: AdminSetting, key: str) -> Any:
+    """Return the value of a key that is not set."""
+    return {} if key == setting.table else False if key in setting.switches else None

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.validation.units import parse_quantity
 from rucket_platform.errors import TopologyError
+from rucket_platform.settings_file.conversion import converted
 from rucket_platform.topology import Backup, Credentials
 from rucket_platform.topology.backups import backup_name
 from rucket_platform.topology.region_checks import check_bucket_name
@@ -40,15 +41,13 @@ def read_backup(backup: declared.Backup, region: str, authority: str | None, pat
         )
     if not 1 <= backup.keep <= _KEEP_MAX:
         raise TopologyError(f"{path}.keep", f"the value must be from 1 to {_KEEP_MAX}")
-    return Backup(
+    return converted(
+        Backup,
+        backup,
         bucket=bucket,
         prefix=prefix,
         interval_s=interval_s,
-        keep=backup.keep,
-        region=backup.region,
-        url=backup.url,
-        s3_region=backup.s3_region,
-        credentials=None if backup.credentials is None else Credentials(**dict(backup.credentials)),
+        credentials=backup.credentials and converted(Credentials, backup.credentials),
         authority=authority,
     )
 

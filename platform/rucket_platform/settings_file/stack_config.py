@@ -16,6 +16,7 @@ from rucket_platform.settings_file import stack_models as declared
 from rucket_platform.settings_file.backup_section import read_backup
 from rucket_platform.settings_file.bucket_routing import read_routing
 from rucket_platform.settings_file.bucket_settings import read_admin_settings, read_bucket_settings
+from rucket_platform.settings_file.conversion import converted
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.stack_errors import topology_errors
 from rucket_platform.settings_file.text_file import read_text
@@ -52,7 +53,6 @@ from rucket_platform.topology import (
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from pydantic import BaseModel
 
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
@@ -92,13 +92,14 @@ def read_topology(config: object) -> Topology:
     shared = _settings(stack.settings, "settings")
     default_bind = "0.0.0.0" if stack.hosts else "127.0.0.1"
     buckets, users = declared_buckets(stack), declared_users(stack)
-    topology = Topology(
+    topology = converted(
+        Topology,
+        stack,
         hosts=_hosts(stack),
         bind=default_bind if stack.bind is None else stack.bind,
         data=DataRemoval(stack.data),
         start_timeout_s=float(stack.start_timeout_s),
         image=_image(stack),
-        replicate=stack.replicate,
         endpoint_port=None if stack.endpoint is None else stack.endpoint.port,
         endpoint_hosts=() if stack.endpoint is None else tuple(stack.endpoint.hosts),
         regions=tuple(
@@ -112,10 +113,9 @@ def read_topology(config: object) -> Topology:
             )
             for position, region in enumerate(stack.regions)
         ),
-        tls=None if stack.tls is None else _tls(stack.tls),
-        allow_plain_http=stack.allow_plain_http,
-        monitoring=None if stack.monitoring is None else _monitoring(stack.monitoring),
-        encryption=None if stack.encryption is None else Encryption(**dict(stack.encryption)),
+        tls=stack.tls and _tls(stack.tls),
+        monitoring=stack.monitoring and converted(Monitoring, stack.monitoring),
+        encryption=stack.encryption and converted(Encryption, stack.encryption),
     )
     try:
         validate(topology)
@@ -154,14 +154,15 @@ def _hosts(stack: declared.Stack) -> tuple[Host, ...]:
     if stack.substrate != "hosts" and stack.hosts:
         raise TopologyError("hosts", "this field requires `substrate: hosts`")
     return tuple(
-        Host(**_fields(host, address=host.name if host.address is None else host.address))
+        converted(Host, host, address=host.name if host.address is None else host.address)
         for host in stack.hosts
     )
 
 
 def _tls(tls: declared.Tls) -> Tls:
-    return Tls(
-        names=tuple(tls.names),
+    return converted(
+        Tls,
+        tls,
         certificate=_pem(tls.certificate, "tls.certificate"),
         key=_pem(tls.key, "tls.key"),
         authority=_pem(tls.authority, "tls.authority"),
@@ -191,10 +192,6 @@ def _pem(text: str | None, path: str) -> str | None:
     return content
 
 
-def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
-    return Monitoring(**_fields(monitoring, alertmanagers=tuple(monitoring.alertmanagers)))
-
-
 def _region(
     region: declared.Region,
     path: str,
@@ -209,8 +206,9 @@ def _region(
     classes = {
         name for node in region.nodes for each in node.devices for name in each.storage_classes
     }
-    return Region(
-        name=region.name,
+    return converted(
+        Region,
+        region,
         s3_region=region.name if region.s3_region is None else region.s3_region,
         kubernetes=_pods(region, path, substrate),
         nodes=tuple(
@@ -220,7 +218,7 @@ def _region(
             section: {**shared.get(section, {}), **overrides.get(section, {})}
             for section in sorted({*shared, *overrides})
         },
-        credentials=None if region.credentials is None else Credentials(**dict(region.credentials)),
+        credentials=region.credentials and converted(Credentials, region.credentials),
         buckets=tuple(
             _bucket(one, targets, classes) for one in buckets if one.region == region.name
         ),
@@ -236,7 +234,7 @@ def _region(
         roles=tuple(
             _role(role, f"{path}.roles[{position}]") for position, role in enumerate(region.roles)
         ),
-        oidc_providers=tuple(map(_oidc_provider, region.oidc_providers)),
+        oidc_providers=tuple(converted(OidcProvider, one) for one in region.oidc_providers),
         backup=_backup(region, f"{path}.backup"),
     )
 
@@ -266,7 +264,7 @@ def _pods(region: declared.Region, path: str, substrate: str) -> Pods | None:
         raise TopologyError(
             f"{path}.kubernetes", "this field is missing. Specify which namespace to use."
         )
-    return Pods(**dict(pods))
+    return converted(Pods, pods)
 
 
 def _node(node: declared.Node, path: str) -> Node:
@@ -276,22 +274,14 @@ def _node(node: declared.Node, path: str) -> Node:
             raise TopologyError(f"{path}.{key}", "this field is missing")
         return default_on_host if given is None else given
 
-    return Node(
-        name=node.name,
+    return converted(
+        Node,
+        node,
         port=port(node.port, "port", 9000),
         metrics_port=port(node.metrics_port, "metrics_port", 9001),
-        devices=tuple(map(_device, node.devices)),
-        cluster_port=node.cluster_port,
-        geo_port=node.geo_port,
-        console_port=node.console_port,
-        host=node.host,
-        parity=node.parity,
+        devices=tuple(converted(Device, device) for device in node.devices),
         settings=_settings(node.settings, f"{path}.settings"),
     )
-
-
-def _device(device: declared.Device) -> Device:
-    return Device(**_fields(device, storage_classes=tuple(device.storage_classes)))
 
 
 def _notification_targets(region: declared.Region, shared: Settings) -> list[str]:
@@ -317,35 +307,26 @@ def _bucket(
     settings = read_bucket_settings(
         dict(bucket), path, bucket.name, targets=targets, device_classes=classes
     )
-    routing = read_routing(dict(bucket), path)
-    copies = None if bucket.copies is None else _copies(bucket.copies)
-    return Bucket(
-        bucket.name,
-        bucket.force_destroy,
-        settings,
-        routing,
-        copies,
+    copies = bucket.copies
+    return converted(
+        Bucket,
+        bucket,
+        settings=settings,
+        routing=read_routing(dict(bucket), path),
+        copies=copies and converted(Copies, copies, is_mutual=copies.direction == "both"),
         is_top_level=declaration.is_top_level,
     )
-
-
-def _copies(copies: declared.Copies) -> Copies:
-    return Copies(tuple(copies.regions), copies.direction == "both", copies.key_version)
 
 
 def _user(declaration: Declaration[declared.User]) -> User:
     user, path = declaration.entry, declaration.path
-    policies = None if user.policies is None else tuple(user.policies)
-    inline = _inline(user.policy, path)
-    limits = read_admin_settings(dict(user), path)
-    return User(
-        **_fields(user, policy=inline, policies=policies, regions=tuple(user.regions), **limits),
+    return converted(
+        User,
+        user,
+        policy=_inline(user.policy, path),
         is_top_level=declaration.is_top_level,
+        **read_admin_settings(dict(user), path),
     )
-
-
-def _fields(model: BaseModel, /, **replacements: object) -> dict[str, Any]:
-    return dict(model, **replacements)
 
 
 def _inline(policy: Mapping[str, Any] | None, path: str) -> dict[str, Any] | None:
@@ -353,24 +334,17 @@ def _inline(policy: Mapping[str, Any] | None, path: str) -> dict[str, Any] | Non
 
 
 def _policy(policy: declared.Policy, path: str) -> Policy:
-    return Policy(policy.name, read_policy(policy.document, f"{path}.document", None), policy.tags)
+    document = read_policy(policy.document, f"{path}.document", None)
+    return converted(Policy, policy, document=document)
 
 
 def _group(group: declared.Group, path: str) -> Group:
-    inline = _inline(group.policy, path)
-    return Group(group.name, tuple(group.members), inline, tuple(group.policies))
+    return converted(Group, group, policy=_inline(group.policy, path))
 
 
 def _role(role: declared.Role, path: str) -> Role:
     trust = read_trust_policy(role.trust_policy, f"{path}.trust_policy")
-    inline = _inline(role.policy, path)
-    return Role(**_fields(role, trust_policy=trust, policy=inline, policies=tuple(role.policies)))
-
-
-def _oidc_provider(provider: declared.OidcProvider) -> OidcProvider:
-    return OidcProvider(
-        provider.url, tuple(provider.client_ids), tuple(provider.thumbprints), provider.tags
-    )
+    return converted(Role, role, trust_policy=trust, policy=_inline(role.policy, path))
 
 
 def _settings(sections: Mapping[str, Mapping[str, SettingValue]], path: str) -> Settings:

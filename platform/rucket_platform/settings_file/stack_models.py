@@ -2,27 +2,33 @@
 
 These models check keys and types. `stack_config` converts them to a `Topology`, which is then
 checked for invalid values and conflicting fields. The docstrings are published in the JSON Schema
-and on the reference page: run `make docs-pages` after you change this file.
+and on the reference page. Each field names the effects of changing it, or inherits them from the
+field that contains it. A field with a plain type also becomes a field of the topology
+(`topology/plain_fields.py`). Run `make docs-pages` after you change this file.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, ClassVar, Literal
+from collections.abc import Sequence  # noqa: TC003 -- read by pydantic
+from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
+from pydantic import Field, WithJsonSchema
 
 from rucket.validation.declared_buckets import DEFAULT_EVENTS
+from rucket_platform.settings_file.admin_fields import AdminFields, RateLimits
 from rucket_platform.settings_file.stack_values import (
     Document,
     Flag,
     Integer,
     Number,
     Secret,
+    Section,
     Settings,
+    Size,
     Tags,
     Text,
     Texts,
     one_of,
 )
+from rucket_platform.topology import change_classes as changes
 
 _StorageClass = Literal[
     "STANDARD",
@@ -34,46 +40,26 @@ _StorageClass = Literal[
     "GLACIER",
     "DEEP_ARCHIVE",
 ]
-_Size = Annotated[Any, WithJsonSchema({"anyOf": [{"type": "integer"}, {"type": "string"}]})]
-
-
-class Section(BaseModel):
-    """A mapping in a stack file. Unknown keys are errors, and a null value means the default."""
-
-    model_config = ConfigDict(
-        extra="forbid", frozen=True, hide_input_in_errors=True, use_attribute_docstrings=True
-    )
-
-    never_null: ClassVar[tuple[str, ...]] = ()
-
-    @model_validator(mode="before")
-    @classmethod
-    def _drop_nulls(cls, value: Any) -> Any:
-        if not isinstance(value, Mapping):
-            return value
-        return {
-            str(key): item
-            for key, item in value.items()
-            if item is not None or key not in cls.model_fields or key in cls.never_null
-        }
+CONVERTED = object()
+"""Marks a field that the topology has only in another form, which `stack_config` derives."""
 
 
 class Device(Section):
     """A directory in which a node stores data, usually on a disk of its own."""
 
-    path: Text
+    path: Annotated[Text, changes.DISK, changes.SINGLE_DATA_DIRECTORY]
     """The directory. A relative path is resolved against the node's own directory, which is
     `/var/lib/rucket` on a host."""
-    weight: Number | None = None
+    weight: Annotated[Number | None, changes.RESTART] = None
     """The device's share of new blobs relative to the node's other devices. The default is 1, and
     0 means no new blobs."""
-    storage_classes: Sequence[_StorageClass] = ()
+    storage_classes: Annotated[Sequence[_StorageClass], changes.RESTART] = ()
     """The storage classes to store on this device. By default, the device stores every class that
     no other device lists.
     """
-    draining: Flag = False
+    draining: Annotated[Flag, changes.RESTART] = False
     """Move this device's blobs to the node's other devices."""
-    allow_root_disk: Flag = False
+    allow_root_disk: Annotated[Flag, changes.CONNECTION] = False
     """Allow the directory to be on the root file system. Otherwise, Rucket may assume that the
     directory's disk is not mounted and refuse to start the node. Hosts only.
     """
@@ -85,26 +71,26 @@ class Node(Section):
     # Commenting out the only device must not move the node's data to the default directory.
     never_null = ("devices",)
 
-    name: Text
+    name: Annotated[Text, changes.SIZE, changes.MEMBERSHIP]
     """The node's name, unique in its region."""
-    host: Text | None = None
+    host: Annotated[Text | None, changes.HOST_MOVE] = None
     """The name of the host that runs the node. Required with `substrate: hosts`."""
-    port: Integer | None = None
+    port: Annotated[Integer | None, changes.RESTART, CONVERTED] = None
     """The port of the S3 and admin APIs.
 
     The default is 9000 if `host` is set. Otherwise, this field is required.
     """
-    metrics_port: Integer | None = None
+    metrics_port: Annotated[Integer | None, changes.RESTART, CONVERTED] = None
     """The port that serves `/metrics`.
 
     The default is 9001 if `host` is set. Otherwise, this field is required.
     """
-    console_port: Integer | None = None
+    console_port: Annotated[Integer | None, changes.RESTART] = None
     """The port that serves the web console. By default, the console is disabled."""
-    cluster_port: Integer | None = None
+    cluster_port: Annotated[Integer | None, changes.PEER_ADDRESS] = None
     """The first of two consecutive ports for traffic between the nodes of a cluster. By default,
     this is one more than the higher of `port` and `metrics_port`."""
-    geo_port: Integer | None = None
+    geo_port: Annotated[Integer | None, changes.RESTART] = None
     """The port for replication between regions. By default, the next port after the node's other
     ports.
     """
@@ -112,38 +98,40 @@ class Node(Section):
     """Where the node stores data. The first device is the data directory, which also holds the
     metadata. A node in a local container has only one device, without options. The default is one
     device, `data`."""
-    parity: Flag = False
+    parity: Annotated[Flag, changes.SINGLE_DATA_DIRECTORY] = False
     """Store parity across the 3 to 64 devices of a region's only node, so that any one disk may
     fail. Each device must be on its own disk. This field cannot change later. To add devices,
     append them, and set `machine.grow_to` in `settings` to the new number of devices.
     """
-    settings: Settings = Field(default_factory=dict, repr=False)
+    settings: Annotated[Settings, changes.RESTART] = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for this node. They override the region's settings key by key."""
 
 
 class Host(Section):
     """A machine that is reached over SSH and runs at most one node."""
 
-    name: Text
+    name: Annotated[Text, changes.HOST_MOVE]
     """The name by which nodes refer to the host."""
-    address: Text | None = None
+    address: Annotated[Text | None, changes.PEER_ADDRESS, changes.HOST_MOVE, CONVERTED] = None
     """The IP address or DNS name used by clients, other regions and SSH. The default is `name`."""
-    private_address: Text | None = None
+    private_address: Annotated[Text | None, changes.PEER_ADDRESS] = None
     """The address used for traffic within the region. The default is `address`. If you set an IP
     address, the metrics listen on it. Otherwise they listen only on loopback."""
-    replication_address: Text | None = None
+    replication_address: Annotated[Text | None, changes.RESTART] = None
     """The address that other regions use instead of `address`, such as an address in a VPN."""
-    user: Text | None = None
+    user: Annotated[Text | None, changes.CONNECTION] = None
     """The SSH user. By default, your OpenSSH configuration decides."""
-    port: Integer | None = None
+    port: Annotated[Integer | None, changes.PEER_ADDRESS, changes.HOST_MOVE] = None
     """The SSH port. By default, your OpenSSH configuration decides."""
-    jump_host: Text | None = None
+    jump_host: Annotated[Text | None, changes.CONNECTION] = None
     """A bastion host, in the form that `ssh -J` accepts."""
-    location: Text | None = None
+    location: Annotated[Text | None, changes.RESTART] = None
     """The host's failure domains, such as `zone=a,rack=7`."""
-    host_key: Text | None = None
+    host_key: Annotated[Text | None, changes.CONNECTION] = None
     """The host's public SSH key, such as `ssh-ed25519 AAAA…`. By default, `known_hosts` is used."""
-    runtime: Annotated[Text, one_of("python", "podman", "docker")] | None = None
+    runtime: Annotated[
+        Annotated[Text, one_of("python", "podman", "docker")] | None, changes.CONNECTION
+    ] = None
     """The runtime that provides Python for the server. By default, the first of `python`, `podman`
     and `docker` that is available on the host.
     """
@@ -178,30 +166,17 @@ class Copies(Section):
     """The names of the other regions. Each gets a versioned bucket with the same name and settings,
     except for `notifications`, `consistency`, `replication` and `logging`. A region that declares
     the bucket itself uses only its own settings."""
-    direction: Literal["one-way", "both"] = "one-way"
+    direction: Annotated[Literal["one-way", "both"], CONVERTED] = "one-way"
     """With `one-way`, only this region's writes are copied. With `both`, the writes of each region
     are copied to all other regions."""
     key_version: Integer = 1
     """Change this number to replace the secret keys that the regions use for copying."""
 
 
-class RateLimits(Section):
-    """The rates that each node allows. An omitted rate has no limit."""
-
-    read_requests_per_s: Integer | None = None
-    """The maximum number of read requests per second."""
-    write_requests_per_s: Integer | None = None
-    """The maximum number of write requests per second."""
-    read_bytes_per_s: _Size | None = None
-    """The maximum download rate, such as `50MiB`."""
-    write_bytes_per_s: _Size | None = None
-    """The maximum upload rate, such as `50MiB`."""
-
-
-class Bucket(Section):
+class Bucket(AdminFields):
     """A bucket. Settings that have never been declared are left unchanged on the server."""
 
-    name: Text
+    name: Annotated[Text, changes.BUCKET, changes.BUCKET_MOVE]
     """The bucket's name."""
     force_destroy: Flag = False
     """Allow the bucket to be deleted while it contains objects. This includes versions, unfinished
@@ -238,54 +213,46 @@ class Bucket(Section):
     """The bucket's tags, as a mapping from key to string."""
     notifications: Sequence[Notification] | None = None
     """The notification rules. They replace all other rules of the bucket."""
-    quota_bytes: _Size | None = None
-    """The maximum total size of all versions and unfinished uploads, such as `100GiB`."""
-    quota_objects: Integer | None = None
-    """The maximum number of versions and unfinished uploads."""
-    rate_limits: RateLimits | None = None
-    """The bucket's rate limits."""
-    compression: Literal["zstd", "none"] | None = None
-    """The compression of new objects. If you remove this field, the server's default applies."""
-    compress_encrypted: Flag | None = None
-    """Also compress SSE-S3 objects, whose size can then reveal content. Requires `zstd`."""
-    home: Text | None = None
+    home: Annotated[Text | None, changes.ROUTING] = None
     """The name of the bucket's home region. Requires `replicate`. `up` refuses to undo a manual
     change of the home. If you remove this field, the home stays where it is."""
-    consistency: Literal["Local", "Regional", "Global"] | None = None
+    consistency: Annotated[Literal["Local", "Regional", "Global"] | None, changes.ROUTING] = None
     """The bucket's consistency. `Global` requires `replicate`. If you remove this field, the
     consistency becomes `Regional`."""
-    reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
+    reads: Annotated[
+        Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None, changes.ROUTING
+    ] = None
     """Which region serves reads. Requires `replicate`. If you remove this field, the value becomes
     `Nearest`."""
-    conditional_writes: Literal["Home", "PerRegion"] | None = None
+    conditional_writes: Annotated[Literal["Home", "PerRegion"] | None, changes.ROUTING] = None
     """Which region decides conditional writes. With `PerRegion`, each region can have its own
     winner, which breaks locks. Requires `replicate`. If you remove this field, the value becomes
     `Home`."""
-    replication: Document | None = None
+    replication: Annotated[Document | None, changes.ROUTING] = None
     """The `ReplicationConfiguration` document of the S3 API. A destination is a versioned bucket
     that this region declares, or a bucket on a server in `settings.replication.targets`. `Role` is
     optional. By default, a rule matches all objects, has its position as its `Priority`, and does
     not replicate delete markers."""
-    logging: Document | None = None
+    logging: Annotated[Document | None, changes.ROUTING] = None
     """The `LoggingEnabled` document of the S3 API, without `TargetGrants`. This region must declare
     the `TargetBucket`, with a policy that lets `logging.s3.amazonaws.com` write to it."""
-    copies: Copies | None = None
+    copies: Annotated[Copies | None, changes.COPY] = None
     """Copy the bucket to other regions of this stack. This enables versioning. A top-level bucket
     uses `regions` instead."""
-    regions: Texts = ()
+    regions: Annotated[Texts, changes.COPY, CONVERTED] = ()
     """The regions that have a top-level bucket. Without `replicate`, several regions require
     `versioning: Enabled`, and each region after the first gets a copy, as with `copies`."""
-    direction: Literal["one-way", "both"] = "both"
+    direction: Annotated[Literal["one-way", "both"], changes.COPY, CONVERTED] = "both"
     """How a top-level bucket is copied. With `both`, the writes of each region are copied to all
     other regions. With `one-way`, only the writes of the first region in `regions` are copied."""
-    key_version: Integer = 1
+    key_version: Annotated[Integer, changes.COPY, CONVERTED] = 1
     """Change this number to replace the secret keys with which a top-level bucket is copied."""
 
 
 class User(Section):
     """A user with access keys."""
 
-    name: Text
+    name: Annotated[Text, changes.USER, changes.IDENTITY_MOVE]
     """The user's name."""
     display_name: Text | None = None
     """The name shown in listings and ACLs."""
@@ -297,20 +264,20 @@ class User(Section):
     with a new key."""
     policy: Document | None = None
     """An inline IAM policy. It implies `iam: true`."""
-    iam: Flag = False
+    iam: Annotated[Flag, changes.IAM_USER] = False
     """Create an IAM user in the root account, with permissions set only by policies. Otherwise, the
     user is a separate account that can own buckets."""
-    policies: Texts | None = None
+    policies: Annotated[Texts | None, changes.IAM_USER] = None
     """The managed policies to attach to an IAM user. Each is the name of a policy in this region,
     or an ARN. If this field was never declared, attachments are left as they are."""
-    boundary: Text | None = None
+    boundary: Annotated[Text | None, changes.IAM_USER] = None
     """The permissions boundary of an IAM user, as a policy's name or ARN. If this field was never
     declared, the boundary is left as it is."""
-    tags: Tags | None = None
+    tags: Annotated[Tags | None, changes.IAM_USER] = None
     """The tags of an IAM user. If this field was never declared, tags are left as they are."""
     rate_limits: RateLimits | None = None
     """The rate limits of an IAM user, or of all users in a separate account."""
-    quota_bytes: _Size | None = None
+    quota_bytes: Size | None = None
     """The maximum total size of a separate account's buckets, such as `1TiB`."""
     quota_objects: Integer | None = None
     """The maximum number of versions and unfinished uploads in a separate account's buckets."""
@@ -323,7 +290,7 @@ class User(Section):
 class Policy(Section):
     """A managed IAM policy in the root account."""
 
-    name: Text
+    name: Annotated[Text, changes.IAM_RESOURCE, changes.IDENTITY_MOVE]
     """The policy's name."""
     document: Document
     """The policy document. A change creates a new default version. The five newest versions are
@@ -335,7 +302,7 @@ class Policy(Section):
 class Group(Section):
     """An IAM group in the root account."""
 
-    name: Text
+    name: Annotated[Text, changes.IAM_RESOURCE, changes.IDENTITY_MOVE]
     """The group's name."""
     members: Texts = ()
     """The names of the group's members, which must be IAM users in this region."""
@@ -348,7 +315,7 @@ class Group(Section):
 class Role(Section):
     """An IAM role in the root account."""
 
-    name: Text
+    name: Annotated[Text, changes.IAM_RESOURCE, changes.IDENTITY_MOVE]
     """The role's name."""
     trust_policy: Document
     """The policy that decides who may assume the role. The principals `root`, `user/NAME`,
@@ -372,7 +339,7 @@ class Role(Section):
 class OidcProvider(Section):
     """An OpenID Connect provider in the root account. The setting `auth.issuers` must list it."""
 
-    url: Text
+    url: Annotated[Text, changes.IAM_RESOURCE, changes.IDENTITY_MOVE]
     """The issuer's URL, exactly as in the `iss` claim of its tokens."""
     client_ids: Texts = ()
     """The accepted audiences."""
@@ -385,17 +352,19 @@ class OidcProvider(Section):
 class Kubernetes(Section):
     """The Helm release that runs a region in Kubernetes."""
 
-    namespace: Text
+    namespace: Annotated[Text, changes.KUBERNETES_LOCATION]
     """The namespace. It is created if it does not exist."""
-    context: Text | None = None
+    context: Annotated[Text | None, changes.KUBERNETES_LOCATION] = None
     """The kubeconfig context. The default is the current context."""
-    replicas: Integer = 3
+    replicas: Annotated[Integer, changes.SIZE, changes.MEMBERSHIP] = 3
     """The number of pods, which must be 1 or at least 3."""
-    region_address: Text | None = None
+    region_address: Annotated[Text | None, changes.RESTART] = None
     """The IP address or DNS name that other regions connect to. Required with `replicate`."""
-    endpoint: Text | None = None
+    endpoint: Annotated[Text | None, changes.CONNECTION] = None
     """The region's URL from outside Kubernetes. Required for buckets, users and IAM resources."""
-    values: Document = Field(default_factory=dict, repr=False)
+    values: Annotated[Document, changes.RESTART, changes.KUBERNETES_LOCATION] = Field(
+        default_factory=dict, repr=False
+    )
     """Additional values for the Helm chart."""
 
 
@@ -407,10 +376,10 @@ class Backup(Section):
     with `replicate` must use `url` instead."""
     url: Text | None = None
     """The S3 endpoint of a store outside this stack."""
-    bucket: Text | None = None
+    bucket: Annotated[Text | None, CONVERTED] = None
     """The bucket. With `url`, it must exist. With `region`, the default is `rucket-backup-` and the
     name of the backed-up region."""
-    prefix: Text | None = None
+    prefix: Annotated[Text | None, CONVERTED] = None
     """The folder in the bucket. The default is the name of the backed-up region."""
     s3_region: Text | None = None
     """The region name of the outside bucket. The default is `us-east-1`."""
@@ -419,7 +388,7 @@ class Backup(Section):
     authority: Secret | None = None
     """The CA certificate that verifies `url`, as PEM text or the path of a PEM file. By default,
     the system's CAs are used."""
-    interval: Text = "24h"
+    interval: Annotated[Text, CONVERTED] = "24h"
     """The time between backups."""
     keep: Integer = 7
     """The number of backups to retain."""
@@ -428,9 +397,9 @@ class Backup(Section):
 class Region(Section):
     """A single server or a cluster, with its buckets and users."""
 
-    name: Text
+    name: Annotated[Text, changes.REGION_SET, changes.REGION_REMOVAL, changes.REGION_RENAME]
     """The region's name in this stack."""
-    s3_region: Text | None = None
+    s3_region: Annotated[Text | None, changes.UNUSED_S3_REGION, changes.S3_REGION, CONVERTED] = None
     """The region name that clients sign requests for. The default is `name`."""
     nodes: Sequence[Node] = ()
     """The region's nodes: either one, or at least three. For a region in Kubernetes, set
@@ -438,23 +407,23 @@ class Region(Section):
     """
     kubernetes: Kubernetes | None = None
     """Run the region in Kubernetes. Requires `substrate: kubernetes` or `substrate: hosts`."""
-    settings: Settings = Field(default_factory=dict, repr=False)
+    settings: Annotated[Settings, changes.RESTART] = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for this region. They override the stack's settings key by key."""
-    credentials: Credentials | None = None
+    credentials: Annotated[Credentials | None, changes.RESTART] = None
     """The root credentials. By default, they are generated."""
-    backup: Backup | None = None
+    backup: Annotated[Backup | None, changes.BACKUP] = None
     """Back up the region on a schedule."""
-    buckets: Sequence[Bucket] = ()
+    buckets: Annotated[Sequence[Bucket], changes.BUCKET] = ()
     """The buckets to create. The top-level `buckets` are easier to keep if you remove a region."""
-    users: Sequence[User] = ()
+    users: Annotated[Sequence[User], changes.USER] = ()
     """The users to create. The top-level `users` are easier to keep if you remove a region."""
-    policies: Sequence[Policy] = ()
+    policies: Annotated[Sequence[Policy], changes.IAM_RESOURCE] = ()
     """The managed IAM policies to create."""
-    groups: Sequence[Group] = ()
+    groups: Annotated[Sequence[Group], changes.IAM_RESOURCE] = ()
     """The IAM groups to create."""
-    roles: Sequence[Role] = ()
+    roles: Annotated[Sequence[Role], changes.IAM_RESOURCE] = ()
     """The IAM roles to create."""
-    oidc_providers: Sequence[OidcProvider] = ()
+    oidc_providers: Annotated[Sequence[OidcProvider], changes.IAM_RESOURCE] = ()
     """The OpenID Connect providers to register in IAM."""
 
 
@@ -516,39 +485,44 @@ class Stack(Section):
 
     regions: Sequence[Region] = ()
     """The regions. At least one is required."""
-    buckets: Sequence[Bucket] = ()
+    buckets: Annotated[Sequence[Bucket], changes.BUCKET] = ()
     """The buckets to create, each with its `regions`."""
-    users: Sequence[User] = ()
+    users: Annotated[Sequence[User], changes.USER] = ()
     """The users to create, each with its `regions`."""
-    substrate: Literal["processes", "containers", "hosts", "kubernetes"] = "processes"
+    substrate: Annotated[
+        Literal["processes", "containers", "hosts", "kubernetes"],
+        changes.LOCAL_SUBSTRATE,
+        changes.SUBSTRATE,
+        CONVERTED,
+    ] = "processes"
     """Where the nodes run. Processes and containers run on the machine you deploy from."""
     hosts: Sequence[Host] = ()
     """The machines to deploy to. Required with `substrate: hosts`."""
-    image: Text | None = None
+    image: Annotated[Text | None, changes.RESTART] = None
     """The container image. The default for containers is `rucket:latest`. Required for
     Kubernetes."""
-    bind: Text | None = None
+    bind: Annotated[Text | None, changes.RESTART, CONVERTED] = None
     """The IP address that nodes listen on. The default is `0.0.0.0` on hosts and `127.0.0.1`
     elsewhere."""
-    replicate: Flag = False
+    replicate: Annotated[Flag, changes.REGION_SET] = False
     """Replicate buckets, objects and users between all regions."""
-    data: Literal["keep", "delete"] = "keep"
+    data: Annotated[Literal["keep", "delete"], changes.DEPLOYMENT_OPTION, CONVERTED] = "keep"
     """Whether removing a node may erase its data. An erasure also needs consent in that run."""
-    start_timeout_s: Number = 60
+    start_timeout_s: Annotated[Number, changes.DEPLOYMENT_OPTION] = 60
     """How many seconds a node may take to become ready."""
-    settings: Settings = Field(default_factory=dict, repr=False)
+    settings: Annotated[Settings, changes.RESTART] = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for every region."""
-    endpoint: Endpoint | None = None
+    endpoint: Annotated[Endpoint | None, changes.SERVICE] = None
     """Run a load balancer in front of the regions."""
-    tls: Tls | None = None
+    tls: Annotated[Tls | None, changes.TLS] = None
     """Serve HTTPS. Use `{}` for the default options. Outside loopback, a stack needs this field or
     `allow_plain_http`.
     """
-    allow_plain_http: Flag = False
+    allow_plain_http: Annotated[Flag, changes.TLS] = False
     """Allow plain HTTP outside loopback, which exposes new secret keys and objects to the
     network."""
-    encryption: Encryption | None = None
+    encryption: Annotated[Encryption | None, changes.ENCRYPTION] = None
     """Generate a master key. Use `{}` for the default options, and save the key with `rucketctl
     secrets`."""
-    monitoring: Monitoring | None = None
+    monitoring: Annotated[Monitoring | None, changes.SERVICE] = None
     """Collect metrics and evaluate the alert rules. Use `{}` for the default options."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from importlib.resources import files
 from typing import Any
 
+from rucket_platform.settings_file.admin_fields import AdminFields
 from rucket_platform.settings_file.stack_models import Stack
 
 SCHEMA_FILE = files("rucket_platform.settings_file") / "stack.schema.json"
@@ -15,6 +16,9 @@ def stack_schema() -> dict[str, Any]:
     """Return the schema of a whole `Pulumi.STACK.yaml`. Keys of other packages are allowed."""
     stack = Stack.model_json_schema()
     definitions = {**stack.pop("$defs"), "Stack": stack}
+    # Pydantic lists inherited fields first, but readers expect a bucket to begin with its name.
+    bucket = definitions["Bucket"]["properties"]
+    bucket.update({name: bucket.pop(name) for name in AdminFields.model_fields})
     for model in definitions.values():
         for field in model["properties"].values():
             field.pop("title", None)

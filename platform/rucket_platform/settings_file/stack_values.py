@@ -5,9 +5,17 @@ integer, because Pulumi passes every number in a stack file as a float.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
-from pydantic import BeforeValidator, PlainValidator, Strict, WithJsonSchema
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    PlainValidator,
+    Strict,
+    WithJsonSchema,
+    model_validator,
+)
 from pydantic_core import PydanticCustomError
 
 ENCRYPTED = {
@@ -20,6 +28,27 @@ ENCRYPTED = {
 """The JSON Schema of a secret in the file. The program receives the decrypted string."""
 
 _STRING = {"type": "string"}
+
+
+class Section(BaseModel):
+    """A mapping in a stack file. Unknown keys are errors, and a null value means the default."""
+
+    model_config = ConfigDict(
+        extra="forbid", frozen=True, hide_input_in_errors=True, use_attribute_docstrings=True
+    )
+
+    never_null: ClassVar[tuple[str, ...]] = ()
+
+    @model_validator(mode="before")
+    @classmethod
+    def _drop_nulls(cls, value: Any) -> Any:
+        if not isinstance(value, Mapping):
+            return value
+        return {
+            str(key): item
+            for key, item in value.items()
+            if item is not None or key not in cls.model_fields or key in cls.never_null
+        }
 
 
 def one_of(*words: str) -> WithJsonSchema:
@@ -54,6 +83,7 @@ Text = Annotated[str, Strict()]
 Flag = Annotated[bool, Strict()]
 Number = Annotated[float, Strict()]
 Integer = Annotated[int, Strict(), BeforeValidator(_int_if_whole)]
+Size = Annotated[Any, WithJsonSchema({"anyOf": [{"type": "integer"}, _STRING]})]
 Secret = Annotated[Text, WithJsonSchema({"anyOf": [_STRING, ENCRYPTED]})]
 # Released stack files may have any empty value, such as "" or {}, in place of an empty list.
 Texts = Annotated[Sequence[Text], BeforeValidator(lambda value: value or ())]

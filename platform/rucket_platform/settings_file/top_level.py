@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Topology
 
 
-_TOP_LEVEL_FIELDS = ("regions", "direction", "key_version")
+TOP_LEVEL_FIELDS = ("regions", "direction", "key_version")
 _ENTRY_PATH = re.compile(r"regions\[(\d+)\]\.(buckets|users)\[(\d+)\](.*)", re.DOTALL)
 _MISSING_REFERENCE = re.compile(r"is not declared in (this )?region")
 
@@ -166,7 +166,7 @@ def _require_one_declaration[Entry: (declared.Bucket, declared.User)](
 
 
 def _check_nested_bucket(bucket: declared.Bucket, path: str) -> None:
-    for key in _TOP_LEVEL_FIELDS:
+    for key in TOP_LEVEL_FIELDS:
         if getattr(bucket, key) != declared.Bucket.model_fields[key].default:
             raise TopologyError(
                 f"{path}.{key}",

@@ -115,7 +115,10 @@ def _with_bucket(region: Region, original: Bucket) -> Region:
     inherited = {key: value for key, value in original.settings.items() if key != "notifications"}
     buckets = {bucket.name: bucket for bucket in region.buckets}
     copy = Bucket(
-        original.name, original.force_destroy, inherited, is_top_level=original.is_top_level
+        original.name,
+        inherited,
+        force_destroy=original.force_destroy,
+        is_top_level=original.is_top_level,
     )
     bucket = buckets.get(original.name, copy)
     buckets[bucket.name] = replace(bucket, settings={"versioning": "Enabled", **bucket.settings})

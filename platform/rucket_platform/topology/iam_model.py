@@ -1,15 +1,11 @@
-"""The IAM groups, roles, managed policies and OIDC providers that a region declares.
-
-See the models of the same names in `stack_models` for the fields.
-"""
+"""The IAM groups, roles, managed policies and OIDC providers that a region declares."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from rucket_platform.topology import plain_fields
 
 IAM_PATH = "/rucket-stack/"
 """Marks the users, groups, roles and policies that a stack created."""
@@ -18,37 +14,13 @@ OWNER_TAG = "rucket-stack"
 """Marks the OIDC providers that a stack created."""
 
 
-@dataclass(frozen=True, slots=True)
-class Policy:
-    """A managed policy."""
-
-    name: str
-    document: Mapping[str, Any] = field(hash=False)
-    tags: Mapping[str, str] = field(default_factory=dict, hash=False)
+Policy = plain_fields.Policy
+Group = plain_fields.Group
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
-    """A group of IAM users."""
-
-    name: str
-    members: tuple[str, ...] = ()
-    policy: Mapping[str, Any] | None = field(default=None, hash=False)
-    policies: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class Role:
+class Role(plain_fields.Role):
     """A role."""
-
-    name: str
-    trust_policy: Mapping[str, Any] = field(hash=False)
-    max_session_s: int = 3600
-    description: str | None = None
-    policy: Mapping[str, Any] | None = field(default=None, hash=False)
-    policies: tuple[str, ...] = ()
-    boundary: str | None = None
-    tags: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     @property
     def principals(self) -> list[str]:
@@ -63,13 +35,8 @@ class Role:
 
 
 @dataclass(frozen=True, slots=True)
-class OidcProvider:
+class OidcProvider(plain_fields.OidcProvider):
     """An OpenID Connect provider that trust policies can name."""
-
-    url: str
-    client_ids: tuple[str, ...] = ()
-    thumbprints: tuple[str, ...] = ()
-    tags: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     @property
     def name(self) -> str:

@@ -1,4 +1,7 @@
-"""The values that describe a deployment: its regions, nodes, hosts and ports."""
+"""The values that describe a deployment: its regions, nodes, hosts and ports.
+
+Each class inherits the plain fields of its stack model, and adds the fields that are converted.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,9 @@ import posixpath
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
+
+from rucket_platform.topology import plain_fields
+from rucket_platform.topology.admin_settings import ADMIN_KEYS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -33,22 +39,13 @@ SECRET_SETTINGS = (
 )
 """The keys of `rucket.toml` that hold secrets, in any section."""
 
-QUOTA_LIMITS = {"quota_bytes": "max_bytes", "quota_objects": "max_objects"}
-"""The bucket settings that the admin API manages, with their names in that API."""
-
-RATES = ("read_requests_per_s", "write_requests_per_s", "read_bytes_per_s", "write_bytes_per_s")
-"""The keys of the setting `rate_limits`."""
-
-COMPRESSION_FIELDS = {"compression": "algorithm", "compress_encrypted": "compress_encrypted"}
-"""A bucket's compression settings, with their names in the admin API."""
-
-USER_LIMITS = ("rate_limits", *QUOTA_LIMITS)
-"""The limits of a user. Only a separate account has a quota."""
+USER_LIMITS = ("rate_limits", "quota_bytes", "quota_objects")
+"""The admin settings of a user. Only a separate account has a quota."""
 
 BUCKET_SETTINGS = (
     *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
-    *("encryption", "lifecycle", "cors", "website", "tags", "notifications", *QUOTA_LIMITS),
-    *("rate_limits", *COMPRESSION_FIELDS),
+    *("encryption", "lifecycle", "cors", "website", "tags", "notifications"),
+    *ADMIN_KEYS,
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 
@@ -72,18 +69,12 @@ class DataRemoval(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Device:
-    """A directory in which a node stores data. See `stack_models.Device` for the fields.
+class Device(plain_fields.Device):
+    """A directory in which a node stores data.
 
     Attributes:
         weight: None for the server's default.
     """
-
-    path: str = "data"
-    weight: float | None = None
-    storage_classes: tuple[str, ...] = ()
-    draining: bool = False
-    allow_root_disk: bool = False
 
     @property
     def path_on_host(self) -> str:
@@ -92,19 +83,10 @@ class Device:
 
 
 @dataclass(frozen=True, slots=True)
-class Host:
-    """A machine that is reached over SSH. See `stack_models.Host` for the fields."""
+class Host(plain_fields.Host):
+    """A machine that is reached over SSH."""
 
-    name: str
     address: str
-    private_address: str | None = None
-    user: str | None = None
-    port: int | None = None
-    jump_host: str | None = None
-    location: str | None = None
-    host_key: str | None = None
-    runtime: str | None = None
-    replication_address: str | None = None
 
     @property
     def internal_address(self) -> str:
@@ -118,24 +100,18 @@ class Host:
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
-    """One node of a region. See `stack_models.Node` for the fields.
+class Node(plain_fields.Node):
+    """One node of a region.
 
     Attributes:
         host: The name of its host, or None for the local machine.
         settings: Only the node's own settings. `Region.settings_of` returns all that apply.
     """
 
-    name: str
     port: int
     metrics_port: int
-    devices: tuple[Device, ...] = (Device(),)
-    cluster_port: int | None = None
-    geo_port: int | None = None
-    host: str | None = None
+    devices: tuple[Device, ...] = (Device("data"),)
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict, hash=False)
-    console_port: int | None = None
-    parity: bool = False
 
     @property
     def replication_port(self) -> int:
@@ -158,11 +134,8 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True)
-class Credentials:
+class Credentials(plain_fields.Credentials):
     """A region's root credentials, when they are given instead of generated."""
-
-    access_key_id: str
-    secret_access_key: str = field(repr=False)
 
     @property
     def are_weak(self) -> bool:
@@ -182,20 +155,18 @@ class CanonicalIdOf:
 
 
 @dataclass(frozen=True, slots=True)
-class Copies:
-    """The other regions that store a bucket. See `stack_models.Copies` for the fields.
+class Copies(plain_fields.Copies):
+    """The other regions that store a bucket.
 
     Attributes:
         is_mutual: Whether the writes of every region are copied to all other regions.
     """
 
-    regions: tuple[str, ...]
     is_mutual: bool = False
-    key_version: int = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Bucket:
+class Bucket(plain_fields.Bucket):
     """A declared bucket.
 
     Attributes:
@@ -206,8 +177,6 @@ class Bucket:
         is_top_level: Whether the stack declares the bucket outside of its regions.
     """
 
-    name: str
-    force_destroy: bool = False
     settings: Mapping[str, Any] = field(default_factory=dict)
     routing: Mapping[str, Any] = field(default_factory=dict)
     copies: Copies | None = None
@@ -216,27 +185,16 @@ class Bucket:
 
 
 @dataclass(frozen=True, slots=True)
-class User:
-    """A declared user. See `stack_models.User` for the fields.
+class User(plain_fields.User):
+    """A declared user.
 
     Attributes:
         is_top_level: Whether the stack declares the user outside of its regions.
     """
 
-    name: str
-    display_name: str | None = None
-    email: str | None = None
-    access_keys: int = 1
-    policy: Mapping[str, Any] | None = field(default=None, hash=False)
-    iam: bool = False
-    policies: tuple[str, ...] | None = None
-    boundary: str | None = None
-    tags: Mapping[str, str] | None = field(default=None, hash=False)
-    regions: tuple[str, ...] = ()
     is_top_level: bool = False
     rate_limits: Mapping[str, int] | None = field(default=None, hash=False)
     quota_bytes: int | None = None
-    quota_objects: int | None = None
 
     @property
     def is_iam(self) -> bool:
@@ -244,42 +202,27 @@ class User:
         return self.iam or self.policy is not None
 
 
-@dataclass(frozen=True, slots=True)
-class Pods:
-    """The Helm release of a region. See `stack_models.Kubernetes` for the fields."""
-
-    namespace: str
-    context: str | None = None
-    replicas: int = MEMBER_COUNT_MIN
-    region_address: str | None = None
-    endpoint: str | None = None
-    values: Mapping[str, Any] = field(default_factory=dict)
+Pods = plain_fields.Kubernetes
 
 
 @dataclass(frozen=True, slots=True)
-class Backup:
-    """A region's scheduled backups. See `stack_models.Backup` for the fields."""
+class Backup(plain_fields.Backup):
+    """A region's scheduled backups."""
 
     bucket: str
     prefix: str
     interval_s: float
-    keep: int
-    region: str | None = None
-    url: str | None = None
-    s3_region: str | None = None
     credentials: Credentials | None = None
-    authority: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Region:
-    """One region. See `stack_models.Region` for the fields.
+class Region(plain_fields.Region):
+    """One region.
 
     Attributes:
         settings: Sections of `rucket.toml`, including the stack's settings.
     """
 
-    name: str
     s3_region: str
     nodes: tuple[Node, ...]
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict)
@@ -318,43 +261,16 @@ class Region:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class Tls:
-    """TLS for clients. See `stack_models.Tls` for the fields.
+Tls = plain_fields.Tls
+"""Certificates and keys are PEM text here, never file names."""
 
-    Certificates and keys are PEM text here, never file names.
-    """
-
-    names: tuple[str, ...] = ()
-    certificate: str | None = None
-    key: str | None = field(default=None, repr=False)
-    authority: str | None = None
+Encryption = plain_fields.Encryption
+Monitoring = plain_fields.Monitoring
 
 
 @dataclass(frozen=True, slots=True)
-class Encryption:
-    """The generated master keys. See `stack_models.Encryption` for the fields."""
-
-    key_version: int = 1
-    all_objects: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Monitoring:
-    """The monitoring servers. See `stack_models.Monitoring` for the fields."""
-
-    port: int = 9090
-    grafana_port: int = 3000
-    retention: str = "15d"
-    host: str | None = None
-    alertmanagers: tuple[str, ...] = ()
-    canary: bool = False
-    canary_port: int = 9089
-
-
-@dataclass(frozen=True, slots=True)
-class Topology:
-    """A whole deployment. See `stack_models.Stack` for the fields.
+class Topology(plain_fields.Stack):
+    """A whole deployment.
 
     The fields that are set determine where the nodes run. Nodes run in Kubernetes if their region
     has `kubernetes`, and on `hosts` if there are any. Otherwise they run in containers if there is
@@ -368,16 +284,12 @@ class Topology:
     regions: tuple[Region, ...]
     bind: str = "127.0.0.1"
     data: DataRemoval = DataRemoval.KEEP
-    start_timeout_s: float = 60.0
-    image: str | None = None
-    replicate: bool = False
     endpoint_port: int | None = None
     endpoint_hosts: tuple[str, ...] = ()
     hosts: tuple[Host, ...] = ()
     tls: Tls | None = None
     monitoring: Monitoring | None = None
     encryption: Encryption | None = None
-    allow_plain_http: bool = False
 
     @property
     def has_pods(self) -> bool:

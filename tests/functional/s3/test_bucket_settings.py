@@ -196,9 +196,10 @@ def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(as_root
     inputs = stack_inputs(name, quota_bytes="1MiB", quota_objects=0, notifications=rules)
     _, state = kind.create(inputs)
     assert kind.read(name, state, inputs).state == inputs
-    assert (admin.quota(name)["max_bytes"], admin.quota(name)["max_objects"]) == (2**20, 0)
+    quota = admin.setting(f"/buckets/{name}/quota")
+    assert (quota["max_bytes"], quota["max_objects"]) == (2**20, 0)
 
-    admin.change_quota(name, {"max_objects": None})
+    admin.change_setting(f"/buckets/{name}/quota", {"max_objects": None})
     with Buckets(as_root) as buckets:
         buckets.configure(name, {"notifications": None})
     drifted = kind.read(name, state, inputs).state

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.invocation import command
-from rucket_platform.provider import change_classes as rows
 from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.host_properties import lost_hosts
@@ -28,13 +27,14 @@ from rucket_platform.provider.properties import is_unknown
 from rucket_platform.provider.removal.region_removal import LOST_REGIONS, lost_regions
 from rucket_platform.substrates.failed_starts import has_failed_first_start
 from rucket_platform.topology import MEMBER_COUNT_MIN
+from rucket_platform.topology import change_classes as rows
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-    from rucket_platform.provider.change_classes import Change
     from rucket_platform.provider.guards.region_layout import RegionLayout
     from rucket_platform.substrates.helm_releases import HelmReleases
+    from rucket_platform.topology.change_classes import Change
 
 
 _HOST_IDENTITY_KEYS = ("name", "address", "port")

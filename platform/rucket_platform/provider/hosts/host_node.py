@@ -19,7 +19,6 @@ from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes, HostObservation, HostPlan
 from rucket_platform.hosts.peers import LOST_HOSTS, replacement_advice
 from rucket_platform.invocation import command
-from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.regions.node import (
@@ -37,6 +36,7 @@ from rucket_platform.settings_file.server_config import ServerSettings, client_u
 from rucket_platform.substrates.certificate_files import certificate_of
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus
 from rucket_platform.topology import SECRET_SETTINGS, DataRemoval
+from rucket_platform.topology.change_classes import ChangeClass, node_properties
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

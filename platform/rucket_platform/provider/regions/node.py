@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
-from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.erasure import has_consent
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.regions.credentials import stored_sealing_key
@@ -48,6 +47,7 @@ from rucket_platform.topology import (
     DataRemoval,
     is_loopback,
 )
+from rucket_platform.topology.change_classes import ChangeClass, node_properties
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:

@@ -1,20 +1,11 @@
 """Fails if the server gains a bucket setting that a stack neither declares nor excludes."""
 
-from rucket.model.buckets.compression import BucketCompression
 from rucket.model.buckets.configurations import BucketPlacement
-from rucket.model.buckets.quotas import BucketQuota
-from rucket.model.buckets.rate_limits import RateLimits
 from rucket.wire.admin.api import ROUTES
 from rucket.wire.s3.routing import _TABLE, Level
 from rucket_platform import Bucket
-from rucket_platform.topology.model import (
-    BUCKET_SETTINGS,
-    COMPRESSION_FIELDS,
-    PLACEMENT_FIELDS,
-    QUOTA_LIMITS,
-    RATES,
-    ROUTING_SETTINGS,
-)
+from rucket_platform.topology.admin_settings import ADMIN_SETTINGS
+from rucket_platform.topology.model import BUCKET_SETTINGS, PLACEMENT_FIELDS, ROUTING_SETTINGS
 
 DECLARED = {
     "PutBucketAcl": ["acl"],
@@ -31,9 +22,10 @@ DECLARED = {
     "PutBucketWebsite": ["website"],
     "PutObjectLockConfiguration": ["object_lock"],
     "PutPublicAccessBlock": ["public_access_block"],
-    "PUT /_admin/v1/buckets/{name}/quota": QUOTA_LIMITS,
-    "PUT /_admin/v1/buckets/{name}/rate-limits": ["rate_limits"],
-    "PUT /_admin/v1/buckets/{name}/compression": COMPRESSION_FIELDS,
+    **{
+        f"PUT /_admin/v1/buckets/{{name}}/{each.name}": [each.table] if each.table else each.fields
+        for each in ADMIN_SETTINGS
+    },
     "PUT /_geo/buckets/{name}": PLACEMENT_FIELDS,
 }
 EXCLUDED = {
@@ -65,8 +57,5 @@ def test_every_declarable_setting_is_a_stack_field_that_the_provider_applies():
     assert fields <= Bucket.model_fields.keys()
 
 
-def test_every_field_of_the_admin_settings_is_declarable():
+def test_every_field_of_the_placement_is_declarable():
     assert {*PLACEMENT_FIELDS.values()} == {*BucketPlacement.__struct_fields__}
-    assert {*QUOTA_LIMITS.values()} == {*BucketQuota.__struct_fields__}
-    assert {*COMPRESSION_FIELDS.values()} == {*BucketCompression.__struct_fields__}
-    assert RateLimits.__struct_fields__ == RATES

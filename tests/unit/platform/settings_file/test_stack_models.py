@@ -15,7 +15,7 @@ from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSE
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file import stack_models
 from rucket_platform.settings_file.stack_config import read_topology
-from rucket_platform.settings_file.stack_fields import field_paths
+from rucket_platform.settings_file.stack_fields import field_changes
 from rucket_platform.settings_file.stack_schema import SCHEMA_FILE, stack_schema
 from rucket_platform.topology import BUCKET_SETTINGS
 from tests.unit.platform.topologies import node, region, replicating, topology
@@ -115,7 +115,7 @@ def test_pem_text_may_have_a_byte_order_mark_and_crlf():
 
 
 def test_the_walk_reaches_fields_in_lists_and_optional_sections():
-    paths = set(field_paths())
+    paths = set(field_changes())
 
     assert {"bind", "settings", "tls.key", "regions[].nodes[].devices[].path"} <= paths
     nested = {"notifications": "[].target", "rate_limits": ".read_bytes_per_s"}

@@ -1,7 +1,6 @@
 """Every stack-file field has a change class, and the provider refuses what the table refuses."""
 
 import asyncio
-import re
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,16 +17,16 @@ from pulumi.provider.experimental.provider import (
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import HostUnreachable, ResourceRefused
 from rucket_platform.hosts import peers
-from rucket_platform.provider import change_classes as rows
 from rucket_platform.provider.plan.kinds import ChangeCheckKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.settings_file.stack_config import read_topology
-from rucket_platform.settings_file.stack_fields import field_paths
+from rucket_platform.settings_file.stack_fields import field_changes
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import Host
+from rucket_platform.topology import change_classes as rows
 from tests.support.paths import REPOSITORY
 from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.fake_region import status, write_failed_start, write_settings
@@ -162,17 +161,18 @@ ALWAYS_REFUSED = [
 
 
 def test_every_field_of_the_stack_file_has_a_class() -> None:
-    def fields(paths):
-        """Top-level buckets and users share their models with those of the regions."""
-        return {re.sub(r"^(?=buckets|users)", "regions[].", path) for path in paths}
+    found = field_changes()
 
-    assert fields(path for one in rows.CHANGES for path in one.fields) == fields(field_paths())
+    assert [path for path, changes in found.items() if not changes] == []
+    assert {change for changes in found.values() for change in changes} == set(rows.CHANGES)
 
 
 def test_the_manual_shows_the_table() -> None:
     page = REPOSITORY / "docs" / "reference" / "stack-file.md"
 
-    assert rows.as_markdown() in page.read_text()
+    assert [
+        row for row in rows.CHANGES if f"` | {row.kind} | {row.text} |" not in page.read_text()
+    ] == []
 
 
 def test_every_refused_row_has_a_case() -> None:

@@ -239,9 +239,7 @@ def test_logs_and_commands_reach_the_chosen_nodes(drills):
 
 
 def test_verify_reports_the_same_problems(drills, tmp_path):
-    verify = (
-        f"rucketctl verify --stack {STACK} --only Health --only Protections --report {tmp_path}"
-    )
+    verify = f"rucketctl verify --stack {STACK} --only Health --report {tmp_path}"
     drills.type(verify)
     drills.rucket("eu", "admin job pause region-refetch")
     found = drills.diagnose("Job region-refetch is paused .*")

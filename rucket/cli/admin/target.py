@@ -214,6 +214,8 @@ def _token_of(access_key_id: str) -> str:
 
 
 def _no_key(endpoint: SplitResult, hint: str = "") -> NoReturn:
+    if os.path.exists("Pulumi.yaml"):  # noqa: PTH110 -- it also ignores an unreadable directory
+        hint = hint or "For a stack of this project, put `rucketctl run` before the command"
     raise ConfigurationError(
         f"no access key for {endpoint.geturl()}: none of your running servers has generated a key "
         "for that address. Start the server, set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to the "

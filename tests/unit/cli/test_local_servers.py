@@ -56,6 +56,12 @@ def test_the_key_signs_for_no_other_endpoint(command_line, start, tmp_path, opti
     assert "no access key" in ran.errors
 
 
+def test_a_command_in_a_stacks_project_points_to_rucketctl(command_line, tmp_path):
+    (tmp_path / "Pulumi.yaml").touch()
+    with admin_server(KEYS) as other:
+        assert "`rucketctl run`" in command_line.run(*LIST, "-e", other.endpoint).errors
+
+
 def test_the_record_of_a_killed_server_is_ignored(command_line, start, tmp_path):
     server = start("running")
     shutil.copytree(tmp_path / "running", tmp_path / "killed")  # The copy is not locked.

@@ -14,11 +14,11 @@ setup: .venv/installed ## Create .venv with the dependencies of Rucket, its test
 	echo "Setting up .venv with $$($(PYTHON) --version) (about a minute) …"
 	$(PYTHON) -m venv --clear .venv
 	pip_install() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-compile --require-hashes -r "$$1"; }
-	pip_install platform/locks/installer.txt
+	uv_install() { .venv/bin/uv pip install --quiet --system-certs --python .venv/bin/python --require-hashes -r "$$1"; }
 	# uv needs a third of pip's CPU time, but it ignores a mirror or a proxy in pip's configuration.
 	if [[ $$(.venv/bin/python -m pip config list) =~ \.(index-url|no-index|proxy)= ]]; then
 		pip_install platform/locks/dev.txt
-	elif ! .venv/bin/uv pip install --quiet --system-certs --python .venv/bin/python --require-hashes -r platform/locks/dev.txt; then
+	elif ! { pip_install platform/locks/installer.txt && uv_install platform/locks/dev.txt; }; then
 		echo "uv could not install the dependencies. Trying pip instead …"
 		pip_install platform/locks/dev.txt
 	fi

@@ -35,8 +35,8 @@ _TAG_PUNCTUATION = frozenset("_.:/=+-@")
 _TAG_CHARACTERS = "characters, which may be letters, digits, spaces and _.:/=+-@"
 _TOO_MANY_WILDCARDS = "the value has too many '*' wildcards (the limit is 1)"
 _CORS_METHODS = ("GET", "PUT", "POST", "DELETE", "HEAD")
-_RETENTION_DAYS_MAX = 36_500
-_RETENTION_YEARS_MAX = 100
+RETENTION_DAYS_MAX = 36_500
+RETENTION_YEARS_MAX = 100
 
 
 def check_tags(tags: Sequence[Tag], count_max: int) -> dict[str, str]:
@@ -140,9 +140,9 @@ def check_default_retention(lock: ObjectLockConfiguration) -> ObjectLockConfigur
                 "Rule.DefaultRetention", "this entry needs exactly one of Days, Years"
             )
         period, period_max = (
-            (default.days, _RETENTION_DAYS_MAX)
+            (default.days, RETENTION_DAYS_MAX)
             if default.days is not None
-            else (default.years, _RETENTION_YEARS_MAX)
+            else (default.years, RETENTION_YEARS_MAX)
         )
         if not 1 <= (period or 0) <= period_max:
             raise InvalidRetentionPeriod from InvalidField(

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 LIFECYCLE_RULES_MAX = 1000
 RULE_ID_LENGTH_MAX = 255
 _DAY_MS = 24 * 60 * 60 * 1000
-_DAYS_MAX = 2**31 - 1
+DAYS_MAX = 2**31 - 1
 
 
 def check_lifecycle_rules(
@@ -181,8 +181,8 @@ def _check_noncurrent_expiration(noncurrent: NoncurrentVersionExpiration) -> Non
 
 
 def _check_days(days: int | None, minimum: int, action: str, path: str) -> None:
-    if days is not None and days > _DAYS_MAX:
-        raise MalformedXML from InvalidField(path, f"the value must be at most {_DAYS_MAX}")
+    if days is not None and days > DAYS_MAX:
+        raise MalformedXML from InvalidField(path, f"the value must be at most {DAYS_MAX}")
     if days is not None and days < minimum:
         requirement = "positive integer" if minimum else "nonnegative integer"
         raise InvalidArgument(

@@ -23,6 +23,7 @@ from rucket.wire.iam import api as iam
 from rucket.wire.minio import api as minio
 from rucket.wire.minio import errors as minio_errors
 from rucket.wire.s3 import s3_control
+from rucket.wire.s3.extensions.ended_links import ended_link_page, is_link_in_browser
 from rucket.wire.s3.operational_errors import transient_error_response
 from rucket.wire.s3.protocol.error_document import marker_headers, render, status_of
 from rucket.wire.s3.protocol.operation import S3Response
@@ -96,6 +97,10 @@ class ErrorResponses:
         retry = [("retry-after", _RETRY_AFTER_S)] if status == _RETRY_AFTER_STATUS else []
         if exchange.is_for_website:
             page = error_page(error, exchange.request_id, self.host_id)
+            page.headers += retry
+            return page
+        if is_link_in_browser(exchange.method, exchange.raw_query, exchange.headers):
+            page = ended_link_page(error, exchange.request_id)
             page.headers += retry
             return page
         headers = [("content-type", "application/xml"), *marker_headers(error), *retry]

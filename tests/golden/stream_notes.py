@@ -55,6 +55,7 @@ from rucket.service.identity import resealing
 from rucket.service.region_support import (
     PEER_VERSION,
 )
+from rucket.service.sessions.link_records import SHARE_LINK, LinkRecord
 from rucket.state import job_controls, kept_tolerance
 from rucket.state.changes import EntityChange
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -110,6 +111,9 @@ class Region:
     def apply(self, command):
         """Applies a command of a stream."""
         update_stream(command, HLC, self.index)
+
+
+_LINK = LinkRecord("ASIAEXAMPLE", "b", "a/1", "", 1000, 2000, (("session", "ASIAEXAMPLE", 0),))
 
 
 class Kind(NamedTuple):
@@ -361,6 +365,12 @@ KINDS_OF_NOTES = (
         "bucket/",
         lambda r: r.store("removals", LAST_REMOVAL["bucket"].update(HLC)),
         lambda r: last_removal_hlc(r.index, "bucket"),
+    ),
+    Kind(
+        "share-links",
+        "link/",
+        lambda r: r.store("share-links", SHARE_LINK[b"creator"][_LINK.link_id].update(_LINK)),
+        lambda r: SHARE_LINK[b"creator"][_LINK.link_id].read(r.index),
     ),
     Kind(
         "removals",

@@ -126,6 +126,33 @@ def share(
     typer.echo(link["url"])
 
 
+@app.command()
+def links(*, common: CommonOptions) -> None:
+    """List the share links that you have created in this region and that have not ended."""
+    client, found = common.connect(), list[dict[str, Any]]()
+    after: str | None = ""
+    while after is not None:
+        page = client.request("GET", "", prefix="", query={"x-rucket-share": "", "after": after})
+        found, after = found + page["links"], page["next"]
+    exit_if_json({"links": found}, common.output)
+    for link in found:
+        typer.echo(f"{link['id']}  {link['expiration']}  {link['bucket'] + '/' + link['key']!r}")
+
+
+@app.command()
+def unshare(
+    link_id: Annotated[
+        str, typer.Argument(metavar="ID", help="An ID from `rucket admin objects links`.")
+    ],
+    *,
+    common: CommonOptions,
+) -> None:
+    """Withdraw one of your share links."""
+    common.connect().request("DELETE", "", prefix="", query={"x-rucket-share": "", "id": link_id})
+    exit_if_json({"withdrawn": link_id}, common.output)
+    typer.echo("The link no longer works.")
+
+
 def _count(client: AdminClient, path: str, *, all_versions: bool) -> tuple[Counter[str], str]:
     """Returns the totals for a prefix, and a token that limits deletion to the counted objects."""
     totals: Counter[str] = Counter()

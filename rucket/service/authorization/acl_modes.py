@@ -22,7 +22,11 @@ from rucket.model.buckets.configurations import (
 )
 from rucket.policy.access_control_list import stored_acl
 from rucket.policy.bucket_policy import read_policy
-from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
+from rucket.service.authorization.decision import (
+    OWNER_ENFORCED,
+    is_restricted_to_owner,
+    object_ownership,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -60,7 +64,10 @@ def applies_public_acls(bucket: BucketInfo) -> bool:
 
 
 def is_public(bucket: BucketInfo) -> bool:
-    """Returns whether a bucket has a public policy, or a public ACL that takes effect."""
+    """Returns whether a bucket has a public policy or a public ACL that takes effect."""
+    block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
+    if is_restricted_to_owner(bucket, block):
+        return False
     policy = bucket.configurations.get(POLICY)
     return (policy is not None and read_policy(policy).is_public) or has_public_acl(bucket)
 

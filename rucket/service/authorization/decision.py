@@ -615,16 +615,8 @@ def _decide_for_account(
     owns_bucket = requester.canonical_id == bucket.owner_id and not requester.is_anonymous
     if action in _POLICY_ACTIONS and not owns_bucket:
         return Decision(False, Reason.POLICY_IS_OWNERS)  # noqa: FBT003
-    document = bucket.configurations.get(POLICY)
     block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
-    if (
-        not owns_bucket
-        and not requester.service
-        and document is not None
-        and block is not None
-        and block.restrict_public_buckets
-        and read_policy(document).is_public
-    ):
+    if not owns_bucket and not requester.service and is_restricted_to_owner(bucket, block):
         return Decision(False, Reason.PUBLIC_POLICY_RESTRICTED)  # noqa: FBT003
     if (
         metadata is not None
@@ -643,6 +635,14 @@ def _decide_for_account(
         reason = Reason.NOTHING
     granted = _decide_by_acl(access, bucket, metadata, block)
     return Decision(False, reason) if granted is None else granted  # noqa: FBT003
+
+
+def is_restricted_to_owner(bucket: BucketInfo, block: PublicAccessBlock | None) -> bool:
+    """Returns whether the public access block closes a bucket because its policy is public."""
+    if block is None or not block.restrict_public_buckets:
+        return False
+    document = bucket.configurations.get(POLICY)
+    return document is not None and read_policy(document).is_public
 
 
 def _grant_to_everyone(

@@ -80,6 +80,11 @@ class _RecordingContext:
         return values
 
 
+def with_role_session(requester: Requester) -> Requester:
+    """Gives a role the session that each of its real requests has."""
+    return replace(requester, session=_SESSION) if requester.role_arn else requester
+
+
 def evaluate(
     settings: ServiceSettings, scenario: Scenario, action: str, resource: str
 ) -> Evaluation:
@@ -87,9 +92,7 @@ def evaluate(
 
     ACLs and stored bucket policies are ignored.
     """
-    requester = scenario.requester
-    if requester.role_arn:
-        requester = replace(requester, session=_SESSION)
+    requester = with_role_session(scenario.requester)
     owner = dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), scenario.owner_account_id)
     context = _RecordingContext(
         ContextWithValues(PrincipalContext(requester), {**owner, **scenario.values})

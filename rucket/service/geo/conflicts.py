@@ -158,29 +158,10 @@ async def restore_conflict(
         NoSuchBucket, NoSuchVersion: The bucket or the conflict does not exist.
         InvalidBucketState: The bucket's name has passed to another account.
     """
-    try:
-        packed = bytes.fromhex(conflict_id)
-    except ValueError:
-        packed = b""
-    if len(packed) < _ID_SIZE_BYTES:
-        raise InvalidArgument("The conflict ID is not valid. Use an ID from the list of conflicts.")
-    name = VersionName(int.from_bytes(packed[:8]), packed[8:])
-
-    def find(snapshot: Snapshot) -> tuple[BucketInfo, Conflict | None, Version | None]:
-        bucket = existing_bucket(snapshot, bucket_name)
-        conflict = find_conflict(snapshot, bucket_name, key, name)
-        found = None
-        if conflict is not None:
-            _check_owner(snapshot, bucket, conflict.metadata)
-            found = conflict.metadata, conflict.content
-            if not conflict.is_hidden:
-                found = find_version(snapshot, bucket.bucket_id, key, name)
-        return bucket, conflict, found
-
-    bucket, conflict, found = await context.index.look_up(find)
-    if conflict is None or found is None:
-        raise NoSuchVersion(Key=key)
-    metadata, content = found
+    name = parse_conflict_id(conflict_id)
+    bucket, conflict, (metadata, content) = await context.index.look_up(
+        lambda snapshot: find_losing_version(snapshot, bucket_name, key, name)
+    )
     command = PutObject(
         new_commit_id(context),
         bucket.bucket_id,
@@ -198,6 +179,36 @@ async def restore_conflict(
     forgotten = ForgottenRow(history_key(bucket_name, key, name), conflict.noted_hlc)
     commit_id = new_commit_id(context)
     committed(await context.commits.commit(ForgetHistory(commit_id, conflicts=(forgotten,))))
+
+
+def parse_conflict_id(conflict_id: str) -> VersionName:
+    """Returns the name of the version that has lost.
+
+    Raises:
+        InvalidArgument: The ID is malformed.
+    """
+    try:
+        packed = bytes.fromhex(conflict_id)
+    except ValueError:
+        packed = b""
+    if len(packed) < _ID_SIZE_BYTES:
+        raise InvalidArgument("The conflict ID is not valid. Use an ID from the list of conflicts.")
+    return VersionName(int.from_bytes(packed[:8]), packed[8:])
+
+
+def find_losing_version(
+    snapshot: Snapshot, bucket_name: str, key: str, name: VersionName
+) -> tuple[BucketInfo, Conflict, Version]:
+    """Looks up a conflict and its version. Raises the errors of `restore_conflict`."""
+    bucket = existing_bucket(snapshot, bucket_name)
+    if (conflict := find_conflict(snapshot, bucket_name, key, name)) is None:
+        raise NoSuchVersion(Key=key)
+    _check_owner(snapshot, bucket, conflict.metadata)
+    if conflict.is_hidden:
+        return bucket, conflict, (conflict.metadata, conflict.content)
+    if (found := find_version(snapshot, bucket.bucket_id, key, name)) is None:
+        raise NoSuchVersion(Key=key)
+    return bucket, conflict, found
 
 
 def _check_owner(snapshot: Snapshot, bucket: BucketInfo, version: ObjectMetadata) -> None:

@@ -62,6 +62,7 @@ async def view_status(context: GatewayContext, *, asks_peers: bool) -> GeoView:
             incoming=incoming,
             held_buckets=held_count,
             obstacle=obstacle,
+            is_paused=context.index.read(is_paused),
             unconfirmed_changes=await context.index.query(count_unconfirmed_items, region.name),
         )
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace as replace_fields
+
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import MalformedPolicy, MalformedPolicyDocument
 from rucket.model.feature_versions import BOUND_GRANTS_VERSION
-from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
+from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX, check_policy
 from rucket.policy.principal_tags import allowed_principals
 from rucket.service.identity.users import derived_account_id, is_known_account
 from rucket.service.region_support import regions_behind
@@ -22,9 +25,10 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.errors import S3Error
+    from rucket.model.records import BucketInfo
     from rucket.policy.principal_tags import TaggedPrincipal
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ConfiguredUser, ServiceSettings
+    from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
     from rucket.state.iam.kinds import TrustPolicy
 
 
@@ -125,3 +129,15 @@ def _require_holders(
                 f"Invalid principal in policy: {each.arn} does not exist. Correct the name, or "
                 f"create the {each.name.type} before you store the policy."
             )
+
+
+def with_draft_policy(context: ServiceContext, bucket: BucketInfo, text: str) -> BucketInfo:
+    """Returns a bucket as it would be after storing a policy.
+
+    Raises:
+        MalformedPolicy: PutBucketPolicy would reject the policy.
+    """
+    check_policy(text.encode(), bucket.name)
+    with context.index.snapshot() as snapshot:
+        document = bind_bucket_policy(context.settings, snapshot, text.encode())
+    return replace_fields(bucket, configurations={**bucket.configurations, POLICY: document})

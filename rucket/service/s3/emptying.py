@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchKey, PreconditionFailed, S3Error
+from rucket.model.identifiers.version_ids import parse_version_id
 from rucket.model.records import NULL_VERSION
 from rucket.service.index_prefetch import for_each_lookup
-from rucket.service.s3.objects import Deletion, delete_objects
+from rucket.service.s3.objects import DeletedObject, Deletion, delete_objects
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.commands import DeleteCondition
 from rucket.state.versions.object_versions import (
@@ -48,11 +49,13 @@ class EmptyingStep(NamedTuple):
         kept_count: The number of entries that were kept, either because they arrived after the job
             began or because they are delete markers that still hide a version.
         next_cursor: The position of the next step, or None at the end.
+        marker_hlc: The timestamp of the newest delete marker that the step has added, or 0.
     """
 
     outcomes: list[tuple[ListedVersion, S3Error | None]]
     kept_count: int
     next_cursor: Cursor | None
+    marker_hlc: int = 0
 
 
 async def empty_step(
@@ -94,7 +97,12 @@ async def empty_step(
             kept_count += 1
         elif not isinstance(result, NoSuchKey):  # Another client has already deleted the entry.
             outcomes.append((entry, result if isinstance(result, S3Error) else None))
-    return EmptyingStep(outcomes, kept_count, next_cursor)
+    markers = (
+        parse_version_id(each.version_id).hlc
+        for each in results
+        if isinstance(each, DeletedObject) and each.is_delete_marker and each.version_id
+    )
+    return EmptyingStep(outcomes, kept_count, next_cursor, max(markers, default=0))
 
 
 async def _next_entries(

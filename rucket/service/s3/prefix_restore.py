@@ -69,6 +69,7 @@ class PrefixRestore:
             A version of None stands for a deletion.
         keeps_new: Whether to keep the objects that did not exist at that time.
         expired: Identifies the keys to skip. None uses whatever history remains.
+        deleted_until_hlc: If set, the restore only undoes the deletions up to this timestamp.
     """
 
     context: ServiceContext
@@ -79,6 +80,7 @@ class PrefixRestore:
     is_preview: bool
     keeps_new: bool
     expired: ExpiredHistory | None
+    deleted_until_hlc: int | None = None
 
     async def step(self, cursor: Cursor) -> tuple[list[KeyResult], Cursor | None]:
         """Restores the next keys, unless they changed after `cursor.as_of`.
@@ -105,6 +107,8 @@ class PrefixRestore:
         return list(results.values()), next_cursor
 
     def _effect(self, history: KeyHistory, as_of: int) -> KeyAction:
+        if self.deleted_until_hlc is not None and not _was_deleted(history, self.deleted_until_hlc):
+            return KeyAction.UNCHANGED if history.is_unchanged else KeyAction.KEPT
         if self.expired is not None and self.expired.affects(history):
             return KeyAction.UNCERTAIN
         if history.is_unchanged:
@@ -142,6 +146,17 @@ class PrefixRestore:
             raise NoSuchVersion("The earlier version was permanently deleted during the restore.")
         self.authorize(snapshot, history.key, source[0])
         return Rewrite(bucket, *source)
+
+
+def _was_deleted(history: KeyHistory, until_hlc: int) -> bool:
+    """Returns whether an object's only change since the earlier time is a deletion in time."""
+    newest = history.newest
+    return (
+        history.wanted is not None
+        and newest.is_delete_marker
+        and not history.later_count
+        and written_hlc(newest) <= until_hlc
+    )
 
 
 def _require_versioning(bucket: BucketInfo) -> None:

@@ -17,6 +17,7 @@ from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.objects.imports import is_importing
 from rucket.model.objects.storage_classes import CLASSES_BY_COLDNESS, STORAGE_CLASSES
 from rucket.model.records import BucketStatistics
+from rucket.service.admin.bucket_senders import find_senders
 from rucket.service.admin.name_search import search_buckets, search_iam_users
 from rucket.service.admin.quotas import quota_view
 from rucket.service.authorization.acl_modes import acl_mode, applies_public_acls, is_public
@@ -80,7 +81,18 @@ async def _buckets(context: ServiceContext, request: Request) -> Response:
 async def _bucket(context: ServiceContext, request: Request) -> Response:
     name = request.path_params["name"]
     bucket = permitted_bucket(context, request, name, "s3:ListBucket")
-    return json_response(_describe(context, request, bucket))
+    summary = _describe(context, request, bucket)
+    if request.query_params.get("senders") == "true":
+        summary["senders"] = None
+        if is_permitted(request, bucket, "s3:DeleteBucket"):
+            summary["senders"] = [
+                {
+                    "kind": kind,
+                    "bucket": each.name if is_permitted(request, each, "s3:ListBucket") else None,
+                }
+                for kind, each in await context.index.offload(find_senders, context, name)
+            ]
+    return json_response(summary)
 
 
 def _describe(context: ServiceContext, request: Request, bucket: BucketInfo) -> dict[str, object]:

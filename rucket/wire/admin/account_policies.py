@@ -11,20 +11,26 @@ from rucket.model.errors import InvalidArgument, MalformedPolicy, NoSuchUser
 from rucket.policy.actions import IDENTITY_ACTIONS
 from rucket.policy.bucket_policy import check_policy
 from rucket.policy.identity_policy import ActionPatterns, check_identity_policy
+from rucket.policy.requester import ANONYMOUS
 from rucket.policy.trust_document import check_trust_policy
 from rucket.service.authorization.decision import authorize_action
+from rucket.service.authorization.simulation import with_role_session
 from rucket.service.identity.users import find_requester
 from rucket.service.s3.buckets import head_bucket
 from rucket.wire.admin.account_access import access_to, is_permitted, permitted_bucket, requester_of
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.policy_simulation import Simulation, simulate
-from rucket.wire.admin.routing import NO_ACTION, Deferral, RouteTable
+from rucket.wire.admin.routing import NO_ACTION, REQUEST, Deferral, RouteTable
+from rucket.wire.iam.call import Call
+from rucket.wire.iam.simulation import simulated_requester
+from rucket.wire.iam.subjects import find_subject
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
     from rucket.policy.bucket_policy import BucketPolicy
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 routes: Final = RouteTable()
@@ -39,6 +45,13 @@ class PolicyCheck(msgspec.Struct, forbid_unknown_fields=True):
     type: str
     policy: str
     bucket: str = ""
+
+
+class AccountSimulation(Simulation, forbid_unknown_fields=True):
+    """A simulation that can name a role or a group of the account, instead of a user."""
+
+    role: str = ""
+    group: str = ""
 
 
 @routes.add("POST /_admin/v1/account/policy/check", NO_ACTION, Deferral.ACCOUNT)
@@ -75,17 +88,38 @@ def _validate(payload: PolicyCheck) -> list[str]:
 @routes.add("POST /_admin/v1/account/policy/simulate", "s3:GetBucketPolicy", Deferral.ACCOUNT)
 async def _simulate(context: ServiceContext, request: Request) -> Response:
     """Simulates a request to one of the account's buckets."""
-    payload = decode_document(await request.body(), Simulation)
+    payload = decode_document(await request.body(), AccountSimulation)
     bucket = permitted_bucket(context, request, payload.bucket, "s3:GetBucketPolicy")
     if payload.policy is not None:
         head_bucket(context, access_to(request, "s3:PutBucketPolicy"), bucket.name)
-    if payload.user:
-        payload.user = _authorize_user(context, request, payload.user)
+    principal = ANONYMOUS
+    match payload.user, payload.role, payload.group:
+        case "", "", "":
+            pass
+        case user, "", "":
+            payload.user = _authorize_user(context, request, user)
+        case "", role, "":
+            principal = _authorize_record(context, request, "role", role)
+        case "", "", group:
+            principal = _authorize_record(context, request, "group", group)
+        case _:
+            raise InvalidArgument("Specify at most one of the fields `user`, `role` and `group`.")
     # The result would otherwise reveal whether the object exists.
     reads_object = is_permitted(request, bucket, "s3:ListBucket")
     return json_response(
-        await context.index.resolve(simulate, context, payload, reads_object=reads_object)
+        await context.index.resolve(
+            simulate, context, payload, reads_object=reads_object, principal=principal
+        )
     )
+
+
+def _authorize_record(context: ServiceContext, request: Request, kind: str, name: str) -> Requester:
+    """Returns a session of a role, or a user whose only policies are those of a group."""
+    call = Call(request.scope[REQUEST], context, {"Action": "SimulatePrincipalPolicy"})
+    if (subject := find_subject(call, kind, name)) is None:
+        call.authorize(f"{kind}/{name}")
+        raise NoSuchUser(f"Your account has no {kind} named {name}.")
+    return with_role_session(simulated_requester(call, subject))
 
 
 def _authorize_user(context: ServiceContext, request: Request, name: str) -> str:

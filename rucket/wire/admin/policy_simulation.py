@@ -10,16 +10,16 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import InvalidArgument, NoSuchUser
 from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
-from rucket.policy.bucket_policy import check_policy
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import Decision, decide
 from rucket.service.authorization.explanations import explain
-from rucket.service.identity.policy_principals import bind_bucket_policy
+from rucket.service.identity.policy_principals import with_draft_policy
+from rucket.service.identity.principals import resolve_user
 from rucket.service.identity.users import account_id_of, find_requester
 from rucket.service.s3.buckets import existing_bucket
+from rucket.service.sessions.revocation import user_id_of
 from rucket.state.rows import find_object
 from rucket.state.versions.object_versions import find_version
 from rucket.state.versions.version_aliases import resolve_version_id
@@ -31,6 +31,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
@@ -57,12 +58,17 @@ class Simulation(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def simulate(
-    context: ServiceContext, simulation: Simulation, *, reads_object: bool = True
+    context: ServiceContext,
+    simulation: Simulation,
+    *,
+    reads_object: bool = True,
+    principal: Requester = ANONYMOUS,
 ) -> dict[str, object]:
     """Returns the authorization decision and its reason.
 
     Args:
         reads_object: whether the object's owner, ACL and tags are taken into account.
+        principal: the requester, if the simulation names no user.
 
     Raises:
         InvalidArgument, NoSuchBucket, NoSuchUser, MalformedPolicy: the simulation is invalid.
@@ -82,7 +88,7 @@ def simulate(
         raise InvalidArgument(
             f"The action {action} applies to a bucket, so an object key is not allowed."
         )
-    request = _request(context, simulation)
+    request = _request(context, simulation, principal)
     access = access_of(request, action)
     with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, simulation.bucket)
@@ -94,27 +100,31 @@ def simulate(
         if targets_version:
             metadata = _find_object(snapshot, bucket, simulation)
     if simulation.policy is not None:
-        document = simulation.policy.encode()
-        check_policy(document, bucket.name)
-        with context.index.snapshot() as snapshot:
-            document = bind_bucket_policy(context.settings, snapshot, document)
-        configurations = {**bucket.configurations, POLICY: document}
-        bucket = msgspec.structs.replace(bucket, configurations=configurations)
+        bucket = with_draft_policy(context, bucket, simulation.policy)
+    requester = request.requester
+    if simulation.user and resolve_user(context, user_id_of(requester)) is None:
+        return {
+            "allowed": False,
+            "decided_by": "user_disabled",
+            "reason": "the user is disabled",
+            "message": "The user is disabled, so all of its requests are refused.",
+        }
     response = _explain(decide(access, bucket, metadata))
     if targets_version:
         response["object_exists"] = metadata is not None
     return response
 
 
-def _request(context: ServiceContext, simulation: Simulation) -> S3Request:
+def _request(context: ServiceContext, simulation: Simulation, requester: Requester) -> S3Request:
     """Builds the request as if it had just been signed with an Authorization header."""
     now_ms = context.clock.wall_ms()
-    requester, headers = ANONYMOUS, {}
+    headers = {}
     if simulation.user:
         found = find_requester(context, simulation.user)
         if found is None:
             raise NoSuchUser
         requester = found
+    if not requester.is_anonymous:
         headers = {"authorization": "AWS4-HMAC-SHA256", "x-amz-date": format_basic(now_ms)}
     try:
         address = ipaddress.ip_address(simulation.source_ip)

@@ -18,7 +18,7 @@ from rucket.service.identity.service_key_changes import authorize_key_id, change
 from rucket.service.identity.service_key_permissions import authorize_key_action, user_id_of
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
-from rucket.service.identity.users import find_requester, has_owner, user_name_of
+from rucket.service.identity.users import find_requester, has_owner, requester_by_id, user_name_of
 from rucket.state.credentials.key_uses import last_use
 from rucket.state.credentials.service_keys import find_service_key
 from rucket.wire.admin.documents import decode_document, json_response
@@ -148,6 +148,8 @@ def _describe(context: ServiceContext, snapshot: Snapshot, key: ServiceKey) -> d
     settings, last_used = context.settings, last_use(snapshot, key.access_key_id)
     is_owned = has_owner(settings, snapshot, key)
     status = "disabled" if key.is_disabled else "active"
+    if status == "active" and requester_by_id(context, snapshot, key.record.user_id) is None:
+        status = "blocked"
     if 0 < key.expires_ms <= context.clock.wall_ms():
         status = "expired"
     return {

@@ -11,16 +11,18 @@ from urllib.parse import quote, unquote
 
 from msgspec.structs import replace
 
-from rucket.model.errors import AccessDenied, ValidationError
+from rucket.model.errors import AccessDenied, MalformedPolicy, ValidationError
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.objects.imports import is_importing
 from rucket.policy.actions import ACTIONS, is_admin_action
+from rucket.policy.bucket_policy import Effect
 from rucket.policy.policy_conditions import lookup
 from rucket.service.admin.name_search import search_buckets
 from rucket.service.authorization.admin_actions import decide_admin_action, require_network
 from rucket.service.authorization.decision import decide_action
 from rucket.service.authorization.prefix_samples import relevant_statements
 from rucket.service.authorization.usable_prefixes import SAMPLES_MAX, BucketReach, named_buckets
+from rucket.service.identity.policy_principals import with_draft_policy
 from rucket.service.identity.service_key_permissions import authorize_key_action
 from rucket.state.rows import find_bucket
 from rucket.wire.iam.call import STS, Operation
@@ -48,6 +50,13 @@ async def _get_caller_access(call: Call) -> Value:
     access = replace(access_of(call.request, ""), trail=None)
     bucket = _find(call, name) if name else None
     reach = None if bucket is None else BucketReach(access, bucket)
+    draft = call.text("BucketPolicy", "")
+    if draft and bucket and reach and reach.allows_somewhere("s3:PutBucketPolicy"):
+        try:
+            bucket = with_draft_policy(call.context, bucket, draft)
+        except MalformedPolicy as error:
+            raise ValidationError(f"BucketPolicy is not valid. {error.message}") from error
+        reach = BucketReach(access, bucket)
     allowed: list[Value] = [
         action for action in actions if _is_allowed(call, replace(access, action=action), reach)
     ]
@@ -99,12 +108,12 @@ def _is_allowed(call: Call, access: Access, reach: BucketReach | None) -> bool:
         return _allows_admin_action(call, access)
     if access.action in _IAM_LISTINGS:
         return decide_action(access, call.arn(_IAM_LISTINGS[access.action])).is_allowed
+    if access.action.startswith("iam:"):
+        return _may_be_allowed(access)
     if access.action == "s3:CreateBucket":
         return _may_create_some_bucket(access)
     if access.action not in ACTIONS:
-        raise ValidationError(
-            f"ActionNames accepts only S3 actions, admin actions and {', '.join(_IAM_LISTINGS)}."
-        )
+        raise ValidationError("ActionNames accepts only S3, IAM and admin actions.")
     if reach is not None and (folder := call.text("Folder", "")):
         return reach.allows_in_folder(access.action, unquote(folder).removeprefix("/"))
     return reach is not None and reach.allows_somewhere(access.action)
@@ -123,6 +132,14 @@ def _allows_admin_action(call: Call, access: Access) -> bool:
     return True
 
 
+def _may_be_allowed(access: Access) -> bool:
+    """Returns whether a statement allows an action on any resource, under any condition."""
+    return access.requester.identity is None or any(
+        statement.effect is Effect.ALLOW and statement.applies_to(access.action)
+        for _, statement in relevant_statements(access, "", None)
+    )
+
+
 def _may_create_some_bucket(access: Access) -> bool:
     examples = (
         resource.example(BUCKET_ARN_PREFIX, "x", lookup(access.known))
@@ -135,5 +152,7 @@ def _may_create_some_bucket(access: Access) -> bool:
 
 
 OPERATIONS: Final = {
-    "GetCallerAccess": Operation(_get_caller_access, "ActionNames Bucket Folder AllBuckets", STS)
+    "GetCallerAccess": Operation(
+        _get_caller_access, "ActionNames Bucket Folder AllBuckets BucketPolicy", STS
+    )
 }

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rucket.policy.bucket_policy import BucketPolicy
     from rucket.service.authorization.simulation import Evaluation
     from rucket.wire.iam.call import Call, Value
+    from rucket.wire.iam.subjects import Subject
 
 _PRINCIPAL: Final = re.compile(
     r"arn:aws:iam::(?P<account>[0-9]{12}):(?P<type>user|group|role)"
@@ -49,6 +50,11 @@ async def _simulate_principal_policy(call: Call) -> Value:
     if subject is None or subject.arn.lower() != arn[0].lower():
         call.authorize(arn[0])
         raise not_found(arn["type"], arn["name"])
+    return await _simulate(call, simulated_requester(call, subject))
+
+
+def simulated_requester(call: Call, subject: Subject) -> Requester:
+    """Authorizes the simulation of a user, group or role, and returns it as a requester."""
     authorize_for(call, subject)
     if subject.type == USER:
         requester = resolve_user(call.context, subject.id)
@@ -60,7 +66,7 @@ async def _simulate_principal_policy(call: Call) -> Value:
         raise InvalidInput(
             f"The simulation cannot run, because the principal {subject.arn} is disabled."
         )
-    return await _simulate(call, requester)
+    return requester
 
 
 async def _simulate_custom_policy(call: Call) -> Value:

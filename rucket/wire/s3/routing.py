@@ -24,7 +24,11 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument, MethodNotAllowed, OperationNotImplemented
-from rucket.wire.s3.extensions.routes import BUCKET_EXTENSIONS, OBJECT_EXTENSIONS
+from rucket.wire.s3.extensions.routes import (
+    BUCKET_EXTENSIONS,
+    OBJECT_EXTENSIONS,
+    SERVICE_EXTENSIONS,
+)
 from rucket.wire.s3.extract_archive import extract_archive
 from rucket.wire.s3.operations.access_control_lists import (
     get_bucket_acl,
@@ -174,7 +178,11 @@ _COPY_ROUTES = {
     "PutObject": Route("CopyObject", copy_object, is_long_running=True),
     "UploadPart": Route("UploadPartCopy", upload_part_copy, is_long_running=True),
 }
-_EXTENSIONS = {Level.BUCKET: BUCKET_EXTENSIONS, Level.OBJECT: OBJECT_EXTENSIONS}
+_EXTENSIONS = {
+    Level.SERVICE: SERVICE_EXTENSIONS,
+    Level.BUCKET: BUCKET_EXTENSIONS,
+    Level.OBJECT: OBJECT_EXTENSIONS,
+}
 _EXTRACTION = Route("PutObject", extract_archive)
 _PREFLIGHT = Route("PreflightRequest", cors_preflight)
 
@@ -184,7 +192,8 @@ def _words(text: str) -> dict[str, str]:
 
 
 _SUBRESOURCES = {
-    Level.SERVICE: _words("Action events max-directory-buckets"),
+    Level.SERVICE: _words("Action events max-directory-buckets")
+    | {name: name for _, name in SERVICE_EXTENSIONS},
     Level.BUCKET: _words(
         """
         abac accelerate acl analytics cors delete encryption events intelligent-tiering inventory

@@ -53,7 +53,7 @@ URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
     metadataInventoryTable metadataJournalTable metadataTable ownershipControls policyStatus
     x-rucket-import x-rucket-import-changes x-rucket-import-upload x-rucket-import-versions
     lambdaArn publicAccessBlock renameObject retention session
-    x-rucket-clone x-rucket-move x-rucket-restore
+    x-rucket-clone x-rucket-conflict x-rucket-move x-rucket-restore
     notification-targets x-rucket-empty x-rucket-metadata x-rucket-revert x-rucket-share
     x-rucket-usage
     """

@@ -152,6 +152,11 @@ async def _post_object(world):
     )
 
 
+async def _withdraw_link(world):
+    link = json.loads((await world.send("POST", "/bucket/mine?x-rucket-share")).body)
+    await world.measure("DELETE", f"/?x-rucket-share&id={link['id']}")
+
+
 async def _revert(world):
     await world.send("PUT", "/bucket/mine", b"newer")
     await world.measure("POST", f"/bucket/mine?x-rucket-revert&versionId={world.version_id}")
@@ -323,6 +328,11 @@ def _small_cases():
         "PutObjectMetadata": _put_metadata,
         "RevertObject": _revert,
         "CreateShareLink": _request("POST", "/bucket/mine?x-rucket-share&expires=60"),
+        "ListShareLinks": _request("GET", "/?x-rucket-share"),
+        "WithdrawShareLink": _withdraw_link,
+        "GetConflict": _request(
+            "GET", f"/bucket/mine?x-rucket-conflict={'0' * 48}", statuses=[404]
+        ),
         "GetImport": partial(_import, "GET", "/imported?x-rucket-import", lambda _: b""),
         "ControlImport": partial(
             _import, "POST", "/imported?x-rucket-import", partial(control_body, "abandon")

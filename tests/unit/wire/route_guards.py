@@ -150,6 +150,9 @@ GET /data?x-rucket-usage                                       s3:ListBucket dat
 POST /data?x-rucket-empty                                      s3:ListBucket data
 GET /data?x-rucket-restore                                     s3:ListBucketVersions data
 POST /data?x-rucket-restore                                    s3:ListBucketVersions data
+GET /?x-rucket-share                                           none
+DELETE /?x-rucket-share                                        none
+GET /data/k?x-rucket-conflict                                  admin:ListConflicts data
 GET /data/k?x-rucket-metadata                                  s3:GetObject data/k
 PUT /data/k?x-rucket-metadata                                  s3:GetObject data/k
 POST /data/k?x-rucket-revert&versionId=null                    s3:GetObjectVersion data/k

@@ -11,7 +11,11 @@ from rucket.service.minio import payload_encryption
 from rucket.wire.admin.api import AdminApi
 from rucket.wire.app import make_app
 from rucket.wire.minio.api import ROUTES
-from rucket.wire.s3.extensions.routes import BUCKET_EXTENSIONS, OBJECT_EXTENSIONS
+from rucket.wire.s3.extensions.routes import (
+    BUCKET_EXTENSIONS,
+    OBJECT_EXTENSIONS,
+    SERVICE_EXTENSIONS,
+)
 from rucket.wire.s3.request_audit import RequestAudit
 from tests.unit.fakes import ROOT
 from tests.unit.wire.audited_world import World
@@ -76,6 +80,7 @@ def _refused_action(record):
 async def test_every_route_has_an_entry():
     admin = AdminApi(World().gateway)._application.routes
     routes = {f"{m} {each.path_format}" for each in admin for m in each.methods - {"HEAD"}}
+    routes |= {f"{method} /?{name}" for method, name in SERVICE_EXTENSIONS}
     routes |= {f"{method} /data?{name}" for method, name in BUCKET_EXTENSIONS}
     routes |= {f"{method} /data/k?{name}" for method, name in OBJECT_EXTENSIONS}
 

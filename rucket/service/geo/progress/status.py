@@ -114,6 +114,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         obstacle: Why the region does not confirm changes, and the remedy. Empty if it is away.
         unconfirmed_changes: The number of buckets and identities with a change that is in force
             here, and that the region has not confirmed.
+        is_paused: Whether an operator has paused the stream, whose `state` is then outdated.
     """
 
     name: str
@@ -133,6 +134,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     held_buckets: int = 0
     obstacle: str = ""
     unconfirmed_changes: int = 0
+    is_paused: bool = False
 
 
 class GuaranteesView(msgspec.Struct, frozen=True):

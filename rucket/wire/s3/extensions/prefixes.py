@@ -14,6 +14,7 @@ from rucket.service.authorization.decision import authorize, decide
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.geo.requests.placement import home_of
 from rucket.service.s3.emptying import empty_step
+from rucket.service.s3.ingest import applied_hlc
 from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.service.s3.prefix_usage import count_step
 from rucket.state.versions.archives import is_archived
@@ -82,7 +83,7 @@ async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Respons
             requester_id=request.requester.canonical_id,
         )
 
-    outcomes, kept_count, next_cursor = await empty_step(
+    outcomes, kept_count, next_cursor, marker_hlc = await empty_step(
         context, selection, cursor, authorize_deletion
     )
     deleted = [entry for entry, error in outcomes if error is None]
@@ -104,6 +105,7 @@ async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Respons
             "failed_count": len(failures),
             "failures": failures[:_FAILURES_SHOWN_MAX],
             "undo_time": format_restore_time(cursor.as_of),
+            "deleted_until": format_restore_time(max(marker_hlc, applied_hlc(context))),
             "next_token": next_cursor and next_cursor.token(),
         }
     )

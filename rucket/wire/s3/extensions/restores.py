@@ -47,7 +47,9 @@ _REASONS: Final = {
 
 async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Response:
     """Restores the next batch of keys. A GET request only reports what would happen."""
-    check_parameters(request, "x-rucket-restore", "time", "keep-new", "include-uncertain")
+    check_parameters(
+        request, "x-rucket-restore", "time", "keep-new", "include-uncertain", "deleted-until"
+    )
     bucket, is_preview = bucket_of(context, request, "ListObjectVersions"), request.method == "GET"
     if not is_preview and "token" not in request.query:
         raise InvalidArgument(
@@ -65,6 +67,7 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
         )
     selection = Selection(bucket, request.query.single("prefix") or "", all_versions=True)
     expired = ExpiredHistory(context, selection, hlc)
+    until = request.query.single("deleted-until")
     restore = PrefixRestore(
         context,
         request.requester,
@@ -74,6 +77,7 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
         is_preview=is_preview,
         keeps_new=flag_of(request, "keep-new"),
         expired=None if flag_of(request, "include-uncertain") else expired,
+        deleted_until_hlc=None if until is None else parse_restore_time(until),
     )
     results, next_cursor = await restore.step(cursor)
     counts = Counter(result.effect for result in results)

@@ -1,4 +1,4 @@
-"""CreateShareLink, which returns a presigned URL that can outlast the requester's session."""
+"""Creates, lists and withdraws share links, which can outlast the requester's session."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ from urllib.parse import quote
 from rucket.model.errors import AccessDenied, InvalidArgument
 from rucket.service.context import signing_regions
 from rucket.service.sessions.assume_role import Caller
+from rucket.service.sessions.link_records import LinkRecord, list_links, record_link, withdraw_link
+from rucket.service.sessions.revocation import revocations_of
 from rucket.service.sessions.share_links import issue_link_session
 from rucket.service.sessions.tokens import SHARE_LINK_S_MAX
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.request_target import bucket_of_host
 from rucket.wire.http.timestamps import format_iso8601
+from rucket.wire.s3.extensions.ended_links import LINK_QUERY
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.objects.object_request import accessible_version, existing_object_access, key_of
 from rucket.wire.s3.protocol.addresses import scheme_of
@@ -23,6 +26,7 @@ from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, presign_query
 
 if TYPE_CHECKING:
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
@@ -47,8 +51,7 @@ async def create_share_link(request: S3Request, context: ServiceContext) -> S3Re
     check_customer_key(request, context.settings, metadata.encryption)
     scheme, host, path = _address(request, context)
     issued = await issue_link_session(context, caller, bucket.name, duration_s)
-    # A browser must not run an uploaded page, so the link always downloads the object.
-    query = "response-content-disposition=attachment"
+    query = LINK_QUERY
     if (version_id := request.query.single("versionId")) is not None:
         query += f"&versionId={quote(version_id, safe='')}"
     link_id, expires_ms = issued.claims.links[-1].access_key_id, issued.claims.expires_ms
@@ -60,13 +63,48 @@ async def create_share_link(request: S3Request, context: ServiceContext) -> S3Re
     )
     unsigned = SignedRequest("GET", path.encode(), query.encode(), {"host": host})
     signed = presign_query(unsigned, credentials, expires_ms - duration_s * 1000, duration_s)
-    return json_response(
-        {
-            "url": f"{scheme}://{host}{path}?{signed.decode()}",
-            "expiration": format_iso8601(expires_ms),
-            "access_key_id": link_id,
-        }
+    link = LinkRecord(
+        link_id,
+        bucket.name,
+        key_of(request),
+        version_id or "",
+        request.received_ms,
+        expires_ms,
+        context.index.read(lambda snapshot: revocations_of(snapshot, issued.claims)),
     )
+    await record_link(context, request.requester, link)
+    return json_response({"url": f"{scheme}://{host}{path}?{signed.decode()}", **_describe(link)})
+
+
+async def list_share_links(request: S3Request, context: ServiceContext) -> S3Response:
+    """Lists the requester's own links, in the order in which they expire."""
+    after = request.query.single("after") or ""
+    links, marker = await list_links(context, _creator(request), after)
+    return json_response({"links": [*map(_describe, links)], "next": marker})
+
+
+async def withdraw_share_link(request: S3Request, context: ServiceContext) -> S3Response:
+    """Ends one of the requester's own links. Like signing out, this needs no permission."""
+    await withdraw_link(context, _creator(request), request.query.single("id") or "")
+    return json_response({})
+
+
+def _creator(request: S3Request) -> Requester:
+    if request.requester.is_anonymous:
+        raise AccessDenied
+    return request.requester
+
+
+def _describe(link: LinkRecord) -> dict[str, object]:
+    return {
+        "id": link.link_id,
+        "bucket": link.bucket,
+        "key": link.key,
+        "version_id": link.version_id or None,
+        "created": format_iso8601(link.created_ms),
+        "expiration": format_iso8601(link.expires_ms),
+        "access_key_id": link.access_key_id,
+    }
 
 
 def _caller(request: S3Request, context: ServiceContext) -> Caller:

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from rucket.service.sessions.key_rotation import ROTATION_INTERVAL_MS, SessionKeys
+from rucket.service.sessions.link_records import SHARE_LINK
 from tests.unit.in_process_client import Client
 from tests.unit.service.sessions.store import HOUR_MS, ISSUER, Result, reading
 from tests.unit.wire.s3.extensions.requests import AWKWARD_KEYS, call, path_of, put, set_versioning
@@ -116,3 +117,33 @@ def test_links_to_awkward_keys_use_the_public_address(store: Store) -> None:
         assert url.startswith("https://s3.example.com/data/")
         assert {"", ".."}.isdisjoint(urlsplit(url).path.split("/")[1:])
         assert _open(store, url).answer.body == key.encode()
+
+
+def _links(caller: Caller) -> list[str]:
+    return [link["id"] for link in call(caller, "GET", "/?x-rucket-share")["links"]]
+
+
+def test_only_its_creator_lists_and_withdraws_a_link(store: Store) -> None:
+    ann, bob = (store.user(name, reading("a/")) for name in ("ann", "bob"))
+    first, second = _share(ann.session("GetSignInToken"), seconds=60), _share(ann)
+    narrowed = ann.session("AssumeRole", Policy=reading("b/"), RoleSessionName="job")
+
+    assert _links(ann.session("GetSignInToken")) == _links(ann) == [first["id"], second["id"]]
+    for other in (bob, narrowed):
+        assert _links(other) == []
+        assert call(other, "DELETE", "/?x-rucket-share", id=first["id"]) == "InvalidArgument"
+    assert _open(store, first["url"]).code == "ok"
+
+    call(ann, "DELETE", "/?x-rucket-share", id=first["id"])
+    assert _links(ann) == [second["id"]]
+    assert [_open(store, each["url"]).code == "ok" for each in (first, second)] == [False, True]
+
+
+def test_the_record_of_an_expired_link_is_hidden_and_then_deleted(store: Store) -> None:
+    _share(store.root, seconds=60)
+    store.advance(61_000)
+    assert _links(store.root) == []
+
+    _share(store.root)
+
+    assert len(store.gateway.index.read(lambda snapshot: SHARE_LINK.names(snapshot, 9))) == 1

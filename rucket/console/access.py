@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, unquote
 
+from rucket.console.api import optional
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
+    from xml.etree.ElementTree import Element
 
     from rucket.console.api import Api
 
@@ -33,6 +37,12 @@ _SETTING_ACTIONS: Final = {
     "delete": "s3:DeleteBucket",
 }
 """The action that each of a bucket's settings pages needs."""
+
+SETTING_CHANGES: Final = {
+    name: action.replace("s3:Get", "s3:Put").replace("admin:Get", "admin:Set")
+    for name, action in _SETTING_ACTIONS.items()
+}
+"""The action that saves each of those pages."""
 
 OBJECT_CHANGES: Final = (
     *("s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"),
@@ -110,7 +120,7 @@ async def load_access(
         Folder="" if folder is None else quote(f"/{folder}"),
         AllBuckets=all_buckets,
     )
-    allowed = {each.text for each in result.iterfind("AllowedActions/member")}
+    allowed = set(_allowed_actions(result))
     locations = tuple(
         Location(
             each.findtext("Bucket", ""),
@@ -124,3 +134,17 @@ async def load_access(
     is_importing = result.findtext("IsImporting") == "true"
     denied = checked - allowed | set(OBJECT_CHANGES if is_importing else ())
     return UserAccess(frozenset(denied), locations, is_truncated, is_importing)
+
+
+async def denied_by_policy(api: Api, bucket: str, policy: str, actions: Iterable[str]) -> list[str]:
+    """Returns the actions that the user would lose if a bucket had this policy."""
+    request = partial(api.sts, "GetCallerAccess", ActionNames=list(actions), Bucket=bucket)
+    # PutBucketPolicy explains the mistakes in an invalid policy.
+    if (drafted := await optional(request(BucketPolicy=policy), "ValidationError")) is None:
+        return []
+    kept = _allowed_actions(drafted)
+    return [action for action in _allowed_actions(await request()) if action not in kept]
+
+
+def _allowed_actions(result: Element) -> list[str]:
+    return [each.text or "" for each in result.iterfind("AllowedActions/member")]

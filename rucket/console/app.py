@@ -6,6 +6,7 @@ import importlib
 import logging
 import pkgutil
 from contextlib import suppress
+from dataclasses import replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -59,8 +60,17 @@ class Console:
         self._site = Site(options, [item for each in sections for item in each.navigation])
         serve_asset = self._site.assets.serve
         self._assets = Route("/static/{version}/{name:path}", serve_asset)
-        routes = [get("/", _home), *sign_in.ROUTES, *single_sign_on.ROUTES]
-        routes += [route for section in sections for route in section.routes]
+        routes = [
+            get("/", _home),
+            get("/session", _session),
+            *sign_in.ROUTES,
+            *single_sign_on.ROUTES,
+        ]
+        routes += [
+            replace(route, actions=section.actions)
+            for section in sections
+            for route in section.routes
+        ]
         self._routes = [
             (Route(route.path, route.handler, methods=[route.method]), route) for route in routes
         ]
@@ -102,7 +112,10 @@ async def _respond(page: Page, route: PageRoute | None) -> Response:
     except ConfirmationRequiredError as error:
         return _ask(page, error.confirmation)
     except FormError as error:
-        return error_response(page, ApiError(HTTPStatus.BAD_REQUEST, "InvalidInput", str(error)))
+        invalid = ApiError(HTTPStatus.BAD_REQUEST, "InvalidInput", str(error))
+        response = error_response(page, invalid)
+        response.headers["x-rucket-field"] = error.field
+        return response
     except ApiError as error:
         return sign_in_again(page) if error.is_session_ended else error_response(page, error)
     except SlowDown:
@@ -128,7 +141,7 @@ async def _handle(page: Page, route: PageRoute | None) -> Response:
         response.headers["connection"] = "close"
         return response
     if page.session is not None and not (route and route.is_public):
-        await _load_access(page)
+        await _load_access(page, route.actions if route else ())
     if route is None:
         raise ApiError(HTTPStatus.NOT_FOUND, "NotFound", "There is no page at this address.")
     if not route.is_public:
@@ -139,10 +152,10 @@ async def _handle(page: Page, route: PageRoute | None) -> Response:
     return await route.handler(page)
 
 
-async def _load_access(page: Page) -> None:
+async def _load_access(page: Page, offered: Sequence[str]) -> None:
     """Finds out what a whole page should offer. If that fails, the page offers everything."""
     if page.request.method == "GET" and not page.is_htmx and not _is_script(page):
-        actions = (item.action for item in page.site.navigation)
+        actions = (*offered, *(item.action for item in page.site.navigation))
         bucket, folder = page.params.get("bucket", ""), None
         if page.request.scope["path"].endswith(("/objects", "/objects/details")):
             path = page.query.get("key") or page.query.get("prefix", "")
@@ -170,6 +183,11 @@ async def _home(page: Page) -> Response:
     return page.redirect(page.url("/buckets"))
 
 
+async def _session(page: Page) -> Response:
+    """Gives the current CSRF token to a page that was opened in an earlier session."""
+    return page.json_response({"user": page.user.arn, "csrf_token": page.csrf_token})
+
+
 def error_response(page: Page, error: ApiError) -> Response:
     """Renders an error as JSON for scripts, as an alert for htmx, or otherwise as a full page."""
     if _is_script(page):
@@ -177,7 +195,7 @@ def error_response(page: Page, error: ApiError) -> Response:
         return page.json_response({"error": {"code": error.code, "message": message}}, error.status)
     template = "error_alert.html" if page.is_htmx else "error.html"
     response = page.render(template, error.status, error=error)
-    response.headers["x-rucket-error"] = "true"
+    response.headers["x-rucket-error"] = error.code
     return response
 
 

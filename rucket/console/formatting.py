@@ -1,7 +1,8 @@
-"""The template filters that format numbers and times."""
+"""The template filters that format numbers, times and keys."""
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 from typing import Final
 
@@ -9,6 +10,8 @@ _UNKNOWN: Final = "\N{EN DASH}"
 _SIZE_UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
 _TIME_UNITS: Final = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 _KIB: Final = 1024
+_CONTROL_PICTURES: Final = {code: 0x2400 + code for code in range(32)} | {0x7F: 0x2421}
+_DIRECTION_CONTROLS: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
 
 
 def format_bytes(size_bytes: float | str | None) -> str:
@@ -44,6 +47,11 @@ def format_duration(duration_s: float | None) -> str:
 def format_plural(count: int, singular: str, plural: str = "") -> str:
     """Formats a count with its noun, as in ``1,200 objects``."""
     return f"{format_number(count)} {singular if count == 1 else plural or singular + 's'}"
+
+
+def format_key(name: str) -> str:
+    """Makes control characters and empty names visible."""
+    return _DIRECTION_CONTROLS.sub("\ufffd", name.translate(_CONTROL_PICTURES)) or "/"
 
 
 def to_datetime(timestamp: str | float | datetime) -> datetime:

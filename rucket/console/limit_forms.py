@@ -51,7 +51,8 @@ class LimitForm:
         expected = "a size such as 50 MiB" if "bytes" in name else "a whole number"
         raise FormError(
             f"{self.labels[name]}: enter {expected}, with a minimum of {self.minimum}. For no "
-            "limit, leave the field empty."
+            "limit, leave the field empty.",
+            name,
         )
 
 

@@ -52,7 +52,11 @@ _TOAST_LIFETIME_S: Final = 60
 
 
 class FormError(Exception):
-    """The user's input is not valid. The message is shown to the user."""
+    """The user's input is not valid. The message is shown beside `field`, or above the form."""
+
+    def __init__(self, message: str, field: str = "") -> None:
+        super().__init__(message)
+        self.field = field
 
 
 class Page:

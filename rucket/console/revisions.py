@@ -6,8 +6,17 @@ The APIs have no conditional writes for settings, so two saves in the same insta
 from __future__ import annotations
 
 import hashlib
+from typing import TYPE_CHECKING, Any
 
 from rucket.console.page import FormError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+
+def fields_text(stored: Mapping[str, Any], names: Iterable[str]) -> str:
+    """Returns the text whose revision covers every stored field that a form replaces."""
+    return ascii([stored.get(name) for name in names])
 
 
 def revision_of(text: str) -> str:

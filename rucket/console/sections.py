@@ -26,20 +26,27 @@ class PageRoute:
     Attributes:
         path: a Starlette path template.
         is_public: whether the route works without a session.
+        actions: the `Section.actions` of the route's section.
     """
 
     method: str
     path: str
     handler: Handler
     is_public: bool = False
+    actions: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The routes and navigation entries for one area of the console."""
+    """The routes and navigation entries for one area of the console.
+
+    Attributes:
+        actions: The actions that the area's pages check with `Page.may` before they offer them.
+    """
 
     routes: Sequence[PageRoute]
     navigation: Sequence[NavItem] = ()
+    actions: Sequence[str] = ()
 
 
 def get(path: str, handler: Handler) -> PageRoute:

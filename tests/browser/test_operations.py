@@ -57,6 +57,22 @@ def test_a_failed_refresh_withdraws_the_summary_until_a_refresh_succeeds(tab):
     expect(tab.locator(".health")).to_be_visible()
 
 
+def test_a_view_shows_its_age_while_its_node_does_not_respond(tab):
+    tab.clock.install()
+    tab.goto("/operations")
+    expect(tab.locator(".health")).to_be_visible()
+    held = []
+    tab.route("**/operations/status", lambda route: held.append(route))  # noqa: PLW0108
+
+    tab.clock.fast_forward(60_000)
+
+    expect(tab.locator("[data-age]").first).to_contain_text(re.compile(r"updated \d+ (s|min) ago"))
+    expect(tab.locator(".health")).to_be_hidden()
+    tab.unroute("**/operations/status")
+    tab.clock.fast_forward(5000)
+    expect(tab.locator(".health")).to_be_visible()
+
+
 def _await_verdict(tab: Page, verdict: str) -> None:
     """Repeats the check, because an election or a busy machine can change its result briefly."""
 

@@ -67,7 +67,7 @@ def test_a_folder_deletion_is_undone_and_so_is_the_restore(tab, bucket, keys, ch
     check_accessibility(tab)
 
 
-def test_a_selection_with_folders_is_counted_deleted_and_undeleted(
+def test_a_selection_with_folders_is_deleted_and_exactly_that_is_undone(
     tab, s3, bucket, keys, check_accessibility
 ):
     dialog = tab.get_by_role("dialog")
@@ -79,17 +79,84 @@ def test_a_selection_with_folders_is_counted_deleted_and_undeleted(
     _click(dialog, "Delete")
     expect(dialog).to_contain_text("Deleted 5 of 5 objects. Kept 1 newer object.")
     check_accessibility(tab)
-    _click(dialog, "Undo the deletion of logs/", "link")
-    _click(tab, "Restore")
-    expect(tab.get_by_role("heading", name="The restore has finished")).to_be_visible()
+    for key in ("docs/a", "taken"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"newer")
+    s3.delete_object(Bucket=bucket, Key="logs/later")
+    _click(dialog, "Undo the deletion")
+    expect(dialog).to_contain_text("Undeleted 3 objects")
+    expect(dialog.get_by_role("button", name="Done")).to_be_visible()
 
+    assert keys() == _KEYS
+    for key in ("docs/a", "taken"):
+        assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == b"newer"
+
+
+def test_deleted_folders_and_objects_are_marked_and_undeleted(tab, s3, bucket, keys):
+    for key in ("docs/a", "logs/c", "note"):
+        s3.delete_object(Bucket=bucket, Key=key)
     tab.goto(f"/buckets/{bucket}/objects?deleted=1")
+    expect(tab.locator("td.name")).to_have_text(["docs", "logs Deleted", "note Deleted", "taken"])
+
+    _click(tab, "Undelete the folder logs")
+    _click(tab.get_by_role("dialog"), "Undelete")
+    with tab.expect_navigation():
+        _click(tab, "Done")
     tab.get_by_label("Select note").check()
     with tab.expect_navigation():
         _click(tab, "Undelete selected")
 
     assert tab.url.endswith("deleted=1")
-    assert keys() == ["logs/c", "logs/later", "note"]
+    assert keys() == _KEYS[1:]
+
+
+def test_the_undo_of_a_folder_deletion_keeps_a_later_write(tab, s3, bucket, keys):
+    tab.goto(f"/buckets/{bucket}/objects/empty?prefix=docs/")
+    tab.locator("#typed").fill(bucket)
+    _click(tab, "Delete folder")
+    expect(tab.get_by_role("heading", name="Finished")).to_be_visible()
+    s3.put_object(Bucket=bucket, Key="docs/a", Body=b"newer")
+
+    _click(tab, "Undo", "link")
+    _click(tab, "Restore")
+
+    expect(tab.get_by_role("heading", name="The restore has finished")).to_be_visible()
+    assert keys() == _KEYS
+    assert s3.get_object(Bucket=bucket, Key="docs/a")["Body"].read() == b"newer"
+
+
+def test_a_rename_counts_the_objects_of_a_lost_response(tab, keys):
+    dialog, lost = tab.locator("#selection-dialog"), []
+
+    def lose_the_first_step(route):
+        if route.request.post_data_json.get("is_previewed") and not lost:
+            lost.append(route.fetch())
+            route.abort()
+        else:
+            route.continue_()
+
+    tab.route("**/selection*", lose_the_first_step)
+    tab.get_by_label("Actions for the folder docs").click()
+    _click(tab, "Rename")
+    tab.get_by_label("New name").fill("files")
+    _click(dialog, "Rename")
+    _click(dialog, "Retry")
+
+    expect(dialog).to_contain_text("Renamed 2 of 2 objects.")
+    assert keys()[:2] == ["files/a", "files/b"]
+
+
+def test_a_full_page_of_long_names_is_downloaded(tab, s3, bucket):
+    names = [f"{number:03} {'é' * 60}" for number in range(100)]
+    for name in names:
+        s3.put_object(Bucket=bucket, Key=name)
+    tab.goto(f"/buckets/{bucket}/objects")
+    tab.get_by_label("Select everything").check()
+
+    with tab.expect_download() as download:
+        _click(tab, "Download selected")
+
+    with zipfile.ZipFile(download.value.path()) as archive:
+        assert archive.namelist() == names
 
 
 def test_a_move_asks_before_it_publishes_and_suggests_its_destination(tab, s3, bucket, keys):

@@ -27,7 +27,9 @@ def location_of_manual(upstream: str) -> str:
 
 
 @contextmanager
-def running_nginx(directory: Path, port: int, locations: str) -> Iterator[None]:
+def running_nginx(
+    directory: Path, port: int, locations: str, listen_options: str = ""
+) -> Iterator[None]:
     if not NGINX.exists():
         pytest.skip("nginx is not installed")
     paths = "".join(f"{name}_temp_path {directory}/{name};" for name in _TEMPORARY)
@@ -35,7 +37,7 @@ def running_nginx(directory: Path, port: int, locations: str) -> Iterator[None]:
     file.write_text(
         f"daemon off; master_process off; pid {directory}/nginx.pid; events {{}}\n"
         f"http {{ access_log off; {paths} proxy_bind {PROXY};\n"
-        f"server {{ listen 127.0.0.1:{port};\n{locations} }} }}"
+        f"server {{ listen 127.0.0.1:{port} {listen_options};\n{locations} }} }}"
     )
 
     def listens() -> bool:

@@ -142,3 +142,41 @@ def test_a_transfer_without_a_preview_asks_before_it_publishes(console, s3, buck
     assert (asked.status_code, asked.json()["title"]) == (409, "Make objects public?")
     assert _apply(console, base, **transfer, keys=["www/old/page"]) == []
     assert _keys(s3, bucket) - {"www/old/page"} == {"secret", "www/page"}
+
+
+@pytest.mark.parametrize("status", ["", "Enabled"])
+def test_a_folder_with_a_marker_merges_into_another(console, s3, bucket, base, versioning, status):
+    if status:
+        versioning(status)
+    for key in ("a/", "a/1", "old/a/", "old/a/2"):
+        s3.put_object(Bucket=bucket, Key=key)
+    move = {"action": "move", "folders": ["a/"], "bucket": f"s3://{bucket}", "destination": "/old"}
+
+    assert _apply(console, base, **move, is_preview=True) == []
+    assert _apply(console, base, **move) == []
+    assert _keys(s3, bucket) == {"old/a/", "old/a/1", "old/a/2"}
+
+
+@pytest.mark.parametrize("action", ["copy", "move"])
+def test_a_repeated_step_tells_its_own_work_from_a_conflict(console, s3, bucket, base, action):
+    for key in ("a", "b", "to/b"):
+        s3.put_object(Bucket=bucket, Key=key, Body=key)
+    selection = {"action": action, "keys": ["a", "b"], "bucket": bucket, "destination": "to"}
+    console.post(f"{base}/selection", json=selection)
+
+    step = console.post(f"{base}/selection?retry=true", json=selection).json()
+
+    assert (step["done_count"], [each["key"] for each in step["failures"]]) == (1, ["b"])
+
+
+@pytest.mark.parametrize(
+    ("key", "body", "shown"),
+    [("README", b"Read me", "Read me"), ("data", bytes(range(128, 256)), "does not contain text")],
+)
+def test_a_file_without_a_type_is_previewed_if_it_is_text(
+    console, s3, bucket, base, key, body, shown
+):
+    s3.put_object(Bucket=bucket, Key=key, Body=body)
+
+    assert "/objects/text?" in console.get(f"{base}/details?key={key}").text
+    assert shown in console.get(f"{base}/text?key={key}").text

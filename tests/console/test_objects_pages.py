@@ -18,6 +18,7 @@ import pytest
 from rucket.console.pages.objects import archives
 from rucket.console.pages.objects.archives import ArchivePaths
 from tests.console.client import ConsoleClient, text_of
+from tests.console.html_forms import Form
 from tests.unit.wire.s3.extensions.requests import AWKWARD_KEYS
 
 _KEYS = [*AWKWARD_KEYS, "return\r\n", "control\x01", "../up", "back\\slash"]
@@ -292,12 +293,18 @@ def test_retention_and_legal_holds_are_edited(console: ConsoleClient, s3: Any) -
     details = pages.get("details", key="a")
     (retention,), (hold,) = _urls(details, "/retention?"), _urls(details, "/legal-hold?")
 
-    saved = console.post(retention, data={"mode": "GOVERNANCE", "until": "2099-01-02T03:04"})
+    def save(**fields: str) -> Any:
+        shown = Form(console, str(details.url), "/retention?").fields
+        return console.post(retention, data={"revision": shown["revision"], **fields})
+
+    stale = Form(console, str(details.url), "/retention?")
+    saved = save(mode="GOVERNANCE", until="2099-01-02T03:04")
 
     assert "Retain until 2099-01-02 03:04 UTC" in text_of(saved)
-    assert console.post(retention, data={"mode": ""}).status_code == 403
-    assert console.post(retention, data={"mode": "COMPLIANCE", "until": "soon"}).status_code == 400
-    assert "Retention None" in text_of(console.post(retention, data={"mode": "", "bypass": "on"}))
+    assert "has changed" in stale.error(mode="", bypass="on")
+    assert save(mode="").status_code == 403
+    assert save(mode="COMPLIANCE", until="soon").status_code == 400
+    assert "Retention None" in text_of(save(mode="", bypass="on"))
     assert "Release hold" in text_of(console.post(hold))
 
 

@@ -57,6 +57,7 @@ def test_a_reader_sees_everything_but_cannot_pause_a_job(iam, sign_in):
 
     for fragment in _FRAGMENTS:
         assert reader.get(f"/operations/{fragment}", htmx=True).status_code == 200
+    assert "hx-post" not in reader.get("/operations/jobs/list", htmx=True).text
     refused = reader.post("/operations/jobs/scrub/pause", htmx=True)
     assert refused.status_code == 403
     assert "admin:PauseJob" in text_of(refused)
@@ -126,22 +127,32 @@ def test_another_region_is_shown_and_is_never_healthy_while_it_is_down(tmp_path)
         s3.create_bucket(Bucket="shared")
         _await_text(console, "/operations/status", f"Region {far_name} Replicating")
 
+        console.read_csrf_token()
+        console.post("/operations/jobs/region-replication/pause", htmx=True)
+        assert "Replicating" not in _await_text(console, "/operations/status", "Paused")
+        console.post("/operations/jobs/region-replication/resume", htmx=True)
+
         far.kill()
         s3.put_object(Bucket="shared", Key="a", Body=bytes(2048))
         text = _await_text(console, "/operations/status", "Unreachable")
+        problems = _await_text(console, "/operations/problems/list", "RucketRegionUnreachable")
 
+    assert far_name in problems.partition("What to do")[0]
+    assert "`" not in problems
     assert "Everything is healthy" not in text
     assert f"From {far_name} All buckets Unknown Unknown Unknown" in text
     assert f"To {far_name} shared" in text
 
 
 def test_a_job_row_shows_the_worst_of_its_nodes():
-    def scrub(state: str, progress: float, last_success_ms: int):
+    def scrub(state: str, progress: float, finished_ms: int):
         return {
             "name": "scrub",
             "state": state,
             "progress": progress,
-            "last_success_ms": last_success_ms,
+            "is_scheduled": True,
+            "last_success_ms": 99,
+            "last_cycle": {"finished_ms": finished_ms, "result": f"{finished_ms} damaged"},
         }
 
     nodes = {
@@ -152,8 +163,19 @@ def test_a_job_row_shows_the_worst_of_its_nodes():
     backup, garbage, scrubbing = job_rows({"nodes": nodes, "paused": ["backup"]})
 
     assert (backup.state, backup.can_start, garbage.state) == ("paused", False, "waiting")
-    assert (scrubbing.state, scrubbing.progress, scrubbing.last_success_ms) == ("failing", 0.4, 5)
+    assert (scrubbing.state, scrubbing.progress, scrubbing.last_cycle_ms) == ("failing", 0.4, 5)
+    assert scrubbing.results == ["one: 9 damaged", "two: 5 damaged"]
     assert [node for node, _ in scrubbing.failures] == ["two"]
+
+
+def test_the_scrub_shows_its_last_and_its_next_cycle(console):
+    console.post("/operations/jobs/scrub/start", htmx=True)
+
+    def shows_a_cycle():
+        row = text_of(console.get("/operations/jobs/list", htmx=True)).partition(" scrub ")[2]
+        return re.search(r"Last cycle .* ago: no damage.* Next cycle in \d+ d", row)
+
+    wait_until(shows_a_cycle, "the scrub reports its result")
 
 
 def test_every_job_is_described():

@@ -24,7 +24,7 @@ def test_a_user_lands_in_the_only_prefix_even_outside_the_admin_networks(tmp_pat
                 start = user.sign_in(*key).get("/")
 
                 assert (start.status_code, start.url.params["prefix"]) == (200, f"home/{name}/")
-                assert _sidebar(start) == ["/buckets"]
+                assert _sidebar(start) == ["/buckets", "/share-links"]
                 assert f"team/home/{name}/" in text_of(user.get("/buckets"))
 
 
@@ -69,7 +69,12 @@ def test_a_denied_prefix_is_not_offered_and_a_write_only_prefix_is(sign_in, iam,
 def test_the_sidebar_follows_the_permissions(sign_in, iam, action, entries):
     user = sign_in(*new_user(iam, allow(action)))
 
-    assert {*_sidebar(user.get("/buckets"))} == {"/buckets", "/identity/service-keys", *entries}
+    assert {*_sidebar(user.get("/buckets"))} == {
+        "/buckets",
+        "/share-links",
+        "/identity/service-keys",
+        *entries,
+    }
 
 
 def test_the_settings_open_at_the_first_permitted_page(sign_in, iam, bucket):

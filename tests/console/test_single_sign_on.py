@@ -1,72 +1,24 @@
 """Signing in through an issuer that can misbehave. `tests.clients` uses a real issuer."""
 
-import asyncio
-import base64
-import hashlib
 import html
 import json
 import re
-from urllib.parse import parse_qsl
 
 import httpx
-import jwt
 import pytest
 
 from rucket.runtime.system import SystemClock
 from tests.console.client import ConsoleClient, text_of
-from tests.console.servers import client_of, console_url, running_server
-from tests.support.stub_server import StubHandler, StubServer
-from tests.unit.service.sessions.store import FakeKeySource, private_key
+from tests.console.issuer import claims_for, sign_on_server
+from tests.console.servers import client_of, console_url
 
 CALLBACK = "/sign-in/oidc/callback"
 
 
-class _Issuer(StubHandler):
-    """The test chooses the claims of the ID token by passing them as the authorization code."""
-
-    def do_GET(self):
-        url = f"http://{self.headers['host']}"
-        names = ("authorization_endpoint", "token_endpoint", "jwks_uri")
-        if self.path == "/jwks_uri":
-            self.respond_json(
-                200, json.loads(asyncio.run(FakeKeySource(["first"]).fetch_key_set()))
-            )
-        else:
-            self.respond_json(200, {"issuer": url, **{name: f"{url}/{name}" for name in names}})
-
-    def do_POST(self):
-        form = dict(parse_qsl(self.read_body().decode()))
-        claims = json.loads(form["code"])
-        challenge = base64.urlsafe_b64encode(
-            hashlib.sha256(form["code_verifier"].encode()).digest()
-        )
-        is_client = (
-            self.headers["authorization"] == f"Basic {base64.b64encode(b'console:s%26').decode()}"
-        )
-        if not is_client or claims.pop("challenge") != challenge.decode().rstrip("="):
-            self.respond_json(200, {"error": "invalid_grant"})
-            return
-        key = private_key(claims.pop("key", "first"))
-        self.respond_json(
-            200,
-            {"id_token": jwt.encode(claims, jwt.Key.load(key, "ES256"), headers={"kid": "first"})},
-        )
-
-
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("sign-on")
-    (directory / "secret").write_text("s&\n")
-    with StubServer(_Issuer) as issuer:
-        url = issuer.url
-        trusted = {"url": url, "audiences": ["console", "cli"], "policies_claim": "policy"}
-        oidc = {"issuer": url, "client_id": "console", "label": "Okta"}
-        config = {
-            "auth": {"issuers": [{**trusted, "max_session_s": 7200, "timeout_s": 60}]},
-            "console": {"oidc": {**oidc, "client_secret_file": str(directory / "secret")}},
-        }
-        with running_server(directory, config) as running:
-            yield running
+    with sign_on_server(tmp_path_factory.mktemp("sign-on")) as running:
+        yield running
 
 
 @pytest.fixture
@@ -80,18 +32,7 @@ def _authorize(visitor, **changes):
     started = visitor.get("/sign-in/oidc?next=/buckets%3Fa=b", follow_redirects=False)
     url = httpx.URL(started.headers["location"])
     assert url.params["redirect_uri"] == visitor.http.base_url.join(CALLBACK)
-    now_s = SystemClock().wall_ms() // 1000
-    claims = {
-        "iss": f"http://{url.netloc.decode()}",
-        "aud": url.params["client_id"],
-        "sub": "00u1",
-        "preferred_username": "Ada <Lovelace>",
-        "policy": "AmazonS3ReadOnlyAccess",
-        "iat": now_s,
-        "exp": now_s + 600,
-        "nonce": url.params["nonce"],
-        "challenge": url.params["code_challenge"],
-    }
+    claims = claims_for(url.netloc.decode(), url.params)
     return {"state": url.params["state"], "code": json.dumps(claims | changes)}
 
 

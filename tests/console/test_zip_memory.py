@@ -13,10 +13,15 @@ async def test_a_large_zip_is_refused_before_it_starts_while_others_hold_the_mem
     async def survey(*_):
         return archives.OBJECTS_MAX, 0, []
 
+    async def form():
+        return {}
+
     monkeypatch.setattr(archives, "_survey", survey)
-    monkeypatch.setattr(archives, "ObjectLocation", lambda _: None)
+    monkeypatch.setattr(archives, "ObjectLocation", lambda _: SimpleNamespace(prefix=""))
     memory = UploadMemory()
     MemoryCharge(memory, "ann").add(memory.size_bytes_max * 3 // 4)
 
     with pytest.raises(SlowDown):
-        await archives.download_folder(SimpleNamespace(memory=MemoryCharge(memory, "ann")))
+        await archives.download_folder(
+            SimpleNamespace(form=form, memory=MemoryCharge(memory, "ann"))
+        )

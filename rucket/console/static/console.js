@@ -4,6 +4,8 @@
 window.Rucket = (() => {
   const root = document.documentElement;
   const UNREACHABLE = "The server did not respond. Check your connection and try again.";
+  const POLL_GRACE_S = 7;
+  const POLL_TIMEOUT_MS = 30_000;
   const initializers = [];
 
   function element(tag, className, text) {
@@ -82,12 +84,35 @@ window.Rucket = (() => {
     return { "X-CSRF-Token": token, "X-Requested-With": "fetch" };
   }
 
+  // A sign-in in another tab replaces the session, and with it the token. Returns whether this page
+  // now has the token of a session of the same user.
+  async function refreshToken() {
+    const meta = document.querySelector("meta[name=csrf-token]");
+    const response = await fetch(url("/session"), { headers: headers() }).catch(() => null);
+    const session = response?.ok ? await response.json() : {};
+    if (session.user !== meta.dataset.user) return false;
+    for (const field of document.querySelectorAll("input[name=csrf]")) {
+      if (field.value === meta.content) field.value = session.csrf_token;
+    }
+    meta.content = session.csrf_token;
+    return true;
+  }
+
   function signInAgain() {
     location.assign(url("/sign-in", { next: location.pathname + location.search, ended: 1 }));
   }
 
   // Returns the decoded JSON response, or throws an error that has `status` and `code`.
-  async function request(address, { json, ...options } = {}) {
+  async function request(address, options) {
+    try {
+      return await requestOnce(address, options);
+    } catch (error) {
+      if (error.code !== "InvalidCsrfToken" || !(await refreshToken())) throw error;
+      return requestOnce(address, options);
+    }
+  }
+
+  async function requestOnce(address, { json, ...options } = {}) {
     const all = { ...headers(), ...options.headers };
     if (json !== undefined) {
       all["Content-Type"] = "application/json";
@@ -105,7 +130,7 @@ window.Rucket = (() => {
     if (response.ok) return body;
     if (response.status === 401) signInAgain();
     const { code = "HttpError", message = statusMessage(response.status) } = body.error ?? {};
-    throw Object.assign(new Error(message), { status: response.status, code });
+    throw Object.assign(new Error(message), { status: response.status, code, field: response.headers.get("X-Rucket-Field") });
   }
 
   function statusMessage(status) {
@@ -121,11 +146,64 @@ window.Rucket = (() => {
     htmx.ajax(verb, path, { source });
   }
 
+  function showFieldError(input, text) {
+    const message = element("p", "field-error break", text);
+    message.setAttribute("role", "alert");
+    message.dataset.failure = "";
+    message.id = `${input.id || "field"}-error`;
+    input.setAttribute("aria-invalid", "true");
+    input.setAttribute("aria-errormessage", message.id);
+    input.closest("details")?.setAttribute("open", "");
+    if (input.closest(".field")) input.after(message);
+    else input.parentElement.after(message);
+    input.focus();
+  }
+
+  function clearErrors(scope) {
+    scope?.querySelectorAll("[data-failure]").forEach((message) => message.remove());
+    scope?.querySelectorAll("[aria-invalid]").forEach((input) => input.removeAttribute("aria-invalid"));
+  }
+
+  // A form that replaces stored values starts from those values, and not from a cancelled edit.
+  function openDialog(dialog) {
+    clearErrors(dialog);
+    dialog.querySelector("form:has([name=revision]):not(:has([type=search]))")?.reset();
+    dialog.showModal();
+  }
+
+  // The time of the last successful refresh of each polled view.
+  const refreshedAt = new WeakMap();
+
+  function showAge(view) {
+    const ageS = Math.floor((Date.now() - refreshedAt.get(view)) / 1000);
+    const hasFailed = view.querySelector(":scope > [data-failure]");
+    if (!(ageS > parseInt(view.dataset.poll) + POLL_GRACE_S || (hasFailed && ageS >= 0))) return;
+    let notice = view.querySelector(":scope > [data-age]");
+    if (!notice) {
+      notice = element("div", "alert warning");
+      notice.dataset.age = "";
+      notice.append(icon("circle-alert"), element("p", ""));
+      view.prepend(notice);
+    }
+    const age = ageS < 120 ? `${ageS} s` : ageS < 7200 ? `${Math.floor(ageS / 60)} min` : `${Math.floor(ageS / 3600)} h`;
+    notice.lastChild.textContent = `These figures are stale. They were last updated ${age} ago, so the current state is unknown.`;
+  }
+  const showAges = () => document.querySelectorAll("[data-poll]").forEach(showAge);
+
+  const repeatedRequests = new WeakSet();
+
   // Shows a failed htmx request where the user is looking.
-  function showFailure({ detail: { xhr, target, requestConfig } }) {
+  async function showFailure({ detail: { xhr, target, requestConfig } }) {
     if (xhr.status === 401) return signInAgain();
     if (xhr.getResponseHeader("X-Rucket-Confirmation")) return confirmAndRepeat(xhr, requestConfig);
     const { elt: source, verb } = requestConfig;
+    const hasStaleToken = xhr.getResponseHeader("X-Rucket-Error") === "InvalidCsrfToken";
+    if (hasStaleToken && !repeatedRequests.delete(source) && (await refreshToken())) {
+      repeatedRequests.add(source);
+      confirmedTokens.set(source, requestConfig.headers["X-Rucket-Confirmed"] ?? "");
+      await htmx.ajax(verb, requestConfig.path, { source });
+      return repeatedRequests.delete(source);
+    }
     let alert = element("div", "alert danger");
     if (xhr.getResponseHeader("X-Rucket-Error")) {
       const template = document.createElement("template");
@@ -139,7 +217,10 @@ window.Rucket = (() => {
     alert.dataset.failure = "";
     const form = source.closest("form");
     const isLoading = target === source && source.matches("div, section");
-    if (verb !== "get" && form?.querySelector("input:not([type=hidden]), textarea, select")) {
+    const field = form?.elements.namedItem(xhr.getResponseHeader("X-Rucket-Field") ?? "");
+    if (field instanceof HTMLElement) {
+      showFieldError(field, alert.querySelector("p").textContent);
+    } else if (verb !== "get" && form?.querySelector("input:not([type=hidden]), textarea, select")) {
       form.prepend(alert);
       alert.scrollIntoView({ block: "nearest" });
     } else if (verb === "get" && (isLoading || (target !== source && target.matches("div:not(#modal)")))) {
@@ -203,7 +284,7 @@ window.Rucket = (() => {
     const button = target.closest("button, a");
     if (!button) return;
     const data = button.dataset;
-    if (data.open) document.getElementById(data.open).showModal();
+    if (data.open) openDialog(document.getElementById(data.open));
     if ("close" in data) button.closest("dialog").close();
     if ("copy" in data) copy(button).catch(() => toast("The browser refused to copy.", "danger"));
     if ("toggleNavigation" in data) {
@@ -226,8 +307,22 @@ window.Rucket = (() => {
   on("htmx:load", () => initializers.forEach((run) => run()));
   on("htmx:responseError", showFailure);
   on("htmx:sendError", showFailure);
+  on("htmx:timeout", showFailure);
+  on("htmx:afterSwap", ({ detail: { target } }) => target && refreshedAt.set(target, Date.now()));
+  on("visibilitychange", showAges);
+  setInterval(showAges, 1000);
+  // Forms that the browser submits by itself cannot be repeated with a new token. The sign-in
+  // form has a token of its own.
+  on("submit", async (event) => {
+    const form = event.target;
+    if (event.defaultPrevented || form.elements.csrf?.value !== headers()["X-CSRF-Token"]) return;
+    event.preventDefault();
+    await refreshToken();
+    form.submit();
+  });
 
   on("htmx:configRequest", ({ detail }) => {
+    if ("poll" in detail.elt.dataset) detail.timeout = POLL_TIMEOUT_MS;
     detail.headers["X-CSRF-Token"] = headers()["X-CSRF-Token"];
     if (confirmedTokens.has(detail.elt)) detail.headers["X-Rucket-Confirmed"] = confirmedTokens.get(detail.elt);
     confirmedTokens.delete(detail.elt);
@@ -255,7 +350,7 @@ window.Rucket = (() => {
     const button = trigger?.submitter ?? (elt.matches("button") ? elt : null);
     if (requestConfig.verb !== "get") {
       if (button?.classList.contains("busy")) return event.preventDefault();
-      elt.closest("form")?.querySelector("[data-failure]")?.remove();
+      clearErrors(elt.closest("form"));
     }
     // The attribute `disabled` would take the keyboard focus away from the button.
     button?.classList.add("busy");
@@ -286,5 +381,5 @@ window.Rucket = (() => {
   ready("#toasts", (list) => list.dataset.toast && toast(list.dataset.toast));
   showTheme();
 
-  return { bytes, confirm, fetch: request, headers, icon, ready, toast, url };
+  return { bytes, clearErrors, confirm, fetch: request, headers, icon, ready, refreshToken, showFieldError, toast, url };
 })();

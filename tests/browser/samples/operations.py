@@ -13,6 +13,8 @@ PAGES = [
     "/operations",
     "/operations/nodes",
     "/operations/problems",
+    "/operations/conflicts",
+    "/share-links",
     "/operations/metrics",
     "/operations/jobs",
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.console.access import SETTING_CHANGES
 from rucket.console.pages.buckets import (
     cors,
     documents,
@@ -69,4 +70,5 @@ SECTION: Final = Section(
         *(route for editor in documents.EDITORS for route in editor.routes()),
     ],
     navigation=[NavItem("Buckets", "/buckets", icon="database", group="Storage", order=10)],
+    actions=[*SETTING_CHANGES.values()],
 )

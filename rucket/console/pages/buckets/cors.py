@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.console.inputs import parse_list, parse_origin
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.frame import validate_whole_number
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
@@ -13,6 +14,7 @@ from rucket.console.pages.buckets.xml_text import leaf, node, optional_leaf, tex
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
+_MAX_AGE_S_MAX: Final = 2**31 - 1
 _LISTS: Final = {
     "headers": "AllowedHeader",
     "methods": "AllowedMethod",
@@ -32,18 +34,23 @@ def _to_fields(rule: Element) -> Fields:
 def _from_fields(fields: Fields) -> Element:
     if not lines(fields["origins"]) or not lines(fields["methods"]):
         raise FormError("Enter at least one origin, and choose at least one method.")
-    for origin in lines(fields["origins"]):
-        if "/" in origin.partition("://")[2]:
-            raise FormError(
-                f"The origin {origin} would never match, because browsers send no path. "
-                "Remove everything after the host name and port."
-            )
+    max_age = validate_whole_number(
+        fields["max_age"], "The cache time", maximum=_MAX_AGE_S_MAX, field="max_age"
+    )
     return node(
         "CORSRule",
         optional_leaf("ID", fields["id"]),
         *(leaf(tag, value) for name, tag in _LISTS.items() for value in lines(fields[name])),
-        optional_leaf("MaxAgeSeconds", validate_whole_number(fields["max_age"], "The cache time")),
+        optional_leaf("MaxAgeSeconds", max_age),
     )
+
+
+def _parse_origins(text: str, field: str, _bucket: str) -> str:
+    return "\n".join(parse_origin(origin, field) for origin in parse_list(text))
+
+
+def _parse_headers(text: str, _field: str, _bucket: str) -> str:
+    return "\n".join(parse_list(text))
 
 
 EDITOR: Final = RuleEditor(
@@ -51,6 +58,7 @@ EDITOR: Final = RuleEditor(
     CORS,
     _to_fields,
     _from_fields,
+    parsers={"origins": _parse_origins, "headers": _parse_headers, "exposed": _parse_headers},
     multiline=frozenset(_LISTS),
     defaults={"methods": "GET\nHEAD", "headers": "*", "exposed": "ETag", "max_age": "3600"},
 )

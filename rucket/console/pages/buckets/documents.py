@@ -14,6 +14,7 @@ from rucket.console.pages.buckets.frame import (
     render_setting,
     with_settings_layout,
 )
+from rucket.console.pages.buckets.limits import is_compression_ineffective
 from rucket.console.pages.buckets.stored import Subresource
 from rucket.console.pages.buckets.xml_text import indent
 from rucket.console.sections import PageRoute, get, post
@@ -65,6 +66,8 @@ class DocumentEditor:
             text=indent(stored.text) if len(stored.xml) else "",
             example=indent(f"<{root}>{self.example}</{root}>") if self.example else "",
             features=features,
+            is_ineffective=self.subresource is kinds.ENCRYPTION
+            and await is_compression_ineffective(page),
         )
 
     async def _save(self, page: Page) -> Response:

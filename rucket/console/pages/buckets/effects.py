@@ -88,8 +88,22 @@ def _period(number: str, unit: str = "day") -> str:
 def _lifecycle(old: Element, new: Element) -> Confirmation | None:
     current = _added(_expirations(old), _expirations(new))
     previous = _added(_version_deletions(old), _version_deletions(new))
-    title = "Expire all objects?" if current else "Delete previous versions?"
-    return _ask(title, current + previous, "Save rule")
+    neighbours = _added(_open_prefixes(old), _open_prefixes(new))
+    title = "Delete previous versions?" if previous else "Expire more than one folder?"
+    title = "Expire all objects?" if current else title
+    return _ask(title, current + previous + neighbours, "Save rule")
+
+
+def _open_prefixes(document: Element) -> Iterator[str]:
+    """Describes each deleting rule whose prefix may have been meant as a folder."""
+    for rule, _, _ in _enabled_rules(document):
+        prefix = _text(rule, ".//Prefix")
+        paths = "Expiration/Days", "Expiration/Date", "NoncurrentVersionExpiration/*"
+        if prefix[-1:].isalnum() and any(_text(rule, path) for path in paths):
+            yield (
+                f"The prefix {prefix} also matches keys such as {prefix}-old/a and {prefix}.txt. "
+                f"To select only the folder, cancel and enter {prefix}/."
+            )
 
 
 def _enabled_rules(document: Element) -> Iterator[tuple[Element, str, bool]]:
@@ -239,7 +253,23 @@ def _default_retention(document: Element) -> str:
         limit = "Nobody can delete it earlier, not even the root user."
     else:
         limit = "Only users with a special permission can delete it earlier."
-    return f"Every new version is locked for {period}. {limit}"
+    return (
+        f"Every new version is locked for {period}. {limit} Every upload then needs a checksum or "
+        "a Content-MD5 header, so presigned uploads without one fail."
+    )
+
+
+def _replication(old: Element, new: Element) -> Confirmation | None:
+    effects = [
+        f"Objects are no longer replicated to {arn.rpartition(':')[2]}. The existing replicas are "
+        "kept, but they no longer receive changes."
+        for arn in _added(_destinations(new), _destinations(old))
+    ]
+    return _ask("Stop replicating?", effects, "Stop replicating")
+
+
+def _destinations(document: Element) -> list[str]:
+    return [_text(rule, "Destination/Bucket") for rule, _, _ in _enabled_rules(document)]
 
 
 _XML_CHANGES: Final[dict[str, Callable[[Element, Element], Confirmation | None]]] = {
@@ -249,4 +279,5 @@ _XML_CHANGES: Final[dict[str, Callable[[Element, Element], Confirmation | None]]
     "ownershipControls": _ownership,
     "versioning": _versioning,
     "object-lock": _object_lock,
+    "replication": _replication,
 }

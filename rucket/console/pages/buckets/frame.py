@@ -6,6 +6,7 @@ from functools import wraps
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.console.access import SETTING_CHANGES
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
 
@@ -61,6 +62,7 @@ def render_setting(
         setting=setting,
         title=TITLES[setting],
         groups=GROUPS,
+        may_save=template == "denied" or page.may(SETTING_CHANGES[setting]),
         here=f"/buckets/{bucket}/settings/{setting}",
         **context,
     )
@@ -97,14 +99,18 @@ async def if_allowed(request: Awaitable[Any]) -> Any:
         return None
 
 
-def validate_whole_number(text: str, label: str, minimum: int = 0) -> str:
+def validate_whole_number(
+    text: str, label: str, minimum: int = 0, maximum: int | None = None, field: str = ""
+) -> str:
     """Validates a form field that is either empty or a whole number.
 
     Raises:
-        FormError: The text is not a number, or is less than `minimum`.
+        FormError: The text is not a number, or is outside the range.
     """
     text = text.strip()
     is_number = text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX
     if text and not (is_number and int(text) >= minimum):
-        raise FormError(f"{label} must be a whole number of at least {minimum}.")
+        raise FormError(f"{label} must be a whole number of at least {minimum}.", field)
+    if text and maximum is not None and int(text) > maximum:
+        raise FormError(f"{label} must be at most {maximum:,}.", field)
     return text

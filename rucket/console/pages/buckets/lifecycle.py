@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.console.inputs import parse_prefix, parse_tag
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.frame import if_allowed, validate_whole_number
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
@@ -12,6 +13,7 @@ from rucket.console.pages.buckets.stored import LIFECYCLE
 from rucket.console.pages.buckets.tags import tag_node, tags_in
 from rucket.console.pages.buckets.xml_text import leaf, node, optional_leaf, optional_node
 from rucket.model.objects.storage_classes import CLASSES_BY_COLDNESS
+from rucket.validation.lifecycle import DAYS_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -58,7 +60,9 @@ def _to_fields(rule: Element) -> Fields:
 
 def _from_fields(submitted: Fields) -> Element:
     fields = submitted | {
-        name: validate_whole_number(submitted[name], label, minimum)
+        name: validate_whole_number(
+            submitted[name], label, minimum, None if name.endswith("_than") else DAYS_MAX, name
+        )
         for name, (label, minimum) in _NUMBERS.items()
     }
     if fields["expire_days"] and fields["remove_markers"]:
@@ -92,10 +96,15 @@ def _from_fields(submitted: Fields) -> Element:
     return node("Rule", optional_leaf("ID", fields["id"]), _filter(fields), status, *actions)
 
 
+def _parse_tags(text: str, field: str, _bucket: str) -> str:
+    tags = [line.partition("=") for line in lines(text)]
+    if not all(key and equals for key, equals, _ in tags):
+        raise FormError("Write each tag on its own line as key=value.", field)
+    return "\n".join("=".join(parse_tag(key, value, field)) for key, _, value in tags)
+
+
 def _filter(fields: Fields) -> Element:
     tags = [line.partition("=") for line in lines(fields["tags"])]
-    if not all(key and equals for key, equals, _ in tags):
-        raise FormError("Write each tag on its own line as key=value.")
     conditions = node(
         "And",
         optional_leaf("Prefix", fields["prefix"]),
@@ -134,6 +143,7 @@ EDITOR: Final = RuleEditor(
     LIFECYCLE,
     _to_fields,
     _from_fields,
+    parsers={"prefix": parse_prefix, "tags": _parse_tags},
     multiline=frozenset({"tags"}),
     defaults={"enabled": "on"},
     normalize=_normalize,

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket.console.limit_forms import RATES
-from rucket.console.pages.buckets.frame import redirect_after_save, render_setting
+from rucket.console.pages.buckets.frame import if_allowed, redirect_after_save, render_setting
+from rucket.console.pages.buckets.stored import ENCRYPTION
 from rucket.console.revisions import require_revision, revision_of
 
 if TYPE_CHECKING:
@@ -38,7 +39,30 @@ async def show_compression(page: Page) -> Response:
     """Shows the bucket's choice and the server's default."""
     stored = await page.api.admin("GET", _path(page, "compression"))
     revision = revision_of(_choice_text(stored))
-    return render_setting(page, "compression", "compression", stored=stored, revision=revision)
+    return render_setting(
+        page,
+        "compression",
+        "compression",
+        stored=stored,
+        revision=revision,
+        is_ineffective=await is_compression_ineffective(page),
+    )
+
+
+async def is_compression_ineffective(page: Page) -> bool:
+    """Returns whether compression is on, but the default encryption exempts new objects from it."""
+    stored = await if_allowed(page.api.admin("GET", _path(page, "compression")))
+    if stored is None:
+        return False
+    choice = stored if stored["algorithm"] else stored["default"]
+    if not (stored["algorithm"] == "zstd" or choice.get("enabled")):
+        return False
+    encryption = await if_allowed(ENCRYPTION.load(page))
+    algorithm = "" if encryption is None else encryption.xml.findtext(".//SSEAlgorithm", "")
+    if not algorithm:
+        features = await page.api.admin("GET", "/_admin/v1/account/features")
+        algorithm = "AES256" if features["encryption"]["on_by_default"] else ""
+    return bool(algorithm) and not (algorithm == "AES256" and choice["compress_encrypted"])
 
 
 async def save_compression(page: Page) -> Response:

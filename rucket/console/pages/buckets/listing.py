@@ -6,11 +6,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.access import load_access
 from rucket.console.api import ApiError
+from rucket.console.inputs import as_folder, parse_bucket, parse_place
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.frame import if_allowed, render_setting
 from rucket.console.pages.buckets.protection import versioning_document
-from rucket.model.errors import InvalidBucketName
-from rucket.model.names import check_bucket_name
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -91,19 +90,17 @@ async def _list_through_s3(page: Page, prefix: str) -> dict[str, Any]:
 
 async def open_bucket(page: Page) -> Response:
     """Opens a bucket or a folder by name, for example in a bucket that another account shares."""
-    path = (await page.form()).get("name", "").strip().removeprefix("s3://").lstrip("/")
-    name, _, folder = path.partition("/")
-    prefix = folder and folder.removesuffix("/") + "/"
-    return page.redirect(page.url(f"/buckets/{_valid_name(name)}/objects", prefix=prefix))
+    bucket, path = parse_place((await page.form()).get("name", ""), "name", page.s3_url)
+    return page.redirect(page.url(f"/buckets/{bucket}/objects", prefix=as_folder(path, "name")))
 
 
 async def create_bucket(page: Page) -> Response:
     """Creates a bucket, optionally with versioning and Object Lock."""
     form = await page.form()
-    name = _valid_name(form.get("name", ""))
+    name = parse_bucket(form.get("name", ""), "name")
     # In us-east-1, S3 reports success if the bucket already exists in the same account.
     if await _is_listable(page, name):
-        raise FormError(f"A bucket named {name} already exists. Choose another name.")
+        raise FormError(f"A bucket named {name} already exists. Choose another name.", "name")
     headers = {"x-amz-bucket-object-lock-enabled": "true"} if form.get("lock") else {}
     await page.api.s3("PUT", name, headers=headers)
     toast = f"Created the bucket {name}."
@@ -126,26 +123,18 @@ async def _is_listable(page: Page, name: str) -> bool:
     return True
 
 
-def _valid_name(text: str) -> str:
-    try:
-        return check_bucket_name(text.strip())
-    except InvalidBucketName as error:
-        raise FormError(
-            "This bucket name is invalid or reserved. Use 3 to 63 lowercase letters, digits, "
-            "hyphens and dots, and start and end with a letter or a digit."
-        ) from error
-
-
-async def summary_of(page: Page) -> dict[str, Any] | None:
+async def summary_of(page: Page, *, with_senders: bool = False) -> dict[str, Any] | None:
     """Returns the current bucket's size and state, or None if the user may not see them."""
     path = f"/_admin/v1/account/buckets/{page.params['bucket']}"
-    summary: dict[str, Any] | None = await if_allowed(page.api.admin("GET", path))
+    request = page.api.admin("GET", path, query={"senders": with_senders})
+    summary: dict[str, Any] | None = await if_allowed(request)
     return summary
 
 
 async def show_deletion(page: Page) -> Response:
-    """Shows what prevents the deletion of a bucket."""
-    return render_setting(page, "delete", "delete", summary=await summary_of(page))
+    """Shows what prevents the deletion of a bucket, and what the deletion would interrupt."""
+    summary = await summary_of(page, with_senders=True)
+    return render_setting(page, "delete", "delete", summary=summary)
 
 
 async def delete_bucket(page: Page) -> Response:

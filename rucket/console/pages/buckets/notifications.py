@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.console.inputs import parse_prefix, parse_suffix
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
 from rucket.console.pages.buckets.stored import NOTIFICATION
@@ -71,6 +72,7 @@ EDITOR: Final = RuleEditor(
     NOTIFICATION,
     _to_fields,
     _from_fields,
+    parsers={"prefix": parse_prefix, "suffix": lambda text, field, _: parse_suffix(text, field)},
     multiline=frozenset({"events"}),
     defaults={"events": "s3:ObjectCreated:*"},
     normalize=_normalize,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from rucket.console.access import denied_by_policy
 from rucket.console.api import ApiError
 from rucket.console.confirmation import Confirmation, require_confirmation
+from rucket.console.inputs import parse_path
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.effects import (
     PUBLIC_ACCESS_OPTIONS,
@@ -16,6 +18,12 @@ from rucket.console.pages.buckets.frame import if_allowed, redirect_after_save, 
 from rucket.console.pages.buckets.public_access import block_document
 from rucket.console.pages.buckets.stored import POLICY, PUBLIC_ACCESS
 from rucket.console.policy_text import compact, for_editing, submitted_policy
+from rucket.console.simulation import (
+    describe_client,
+    describe_request,
+    parse_action,
+    simulate_request,
+)
 from rucket.model.errors import MalformedPolicy
 from rucket.policy.bucket_policy import check_policy
 
@@ -26,6 +34,13 @@ if TYPE_CHECKING:
     from rucket.console.pages.buckets.stored import StoredConfiguration
 
 _SIZE_BYTES_MAX: Final = 20 * 1024
+_OWN_ACTIONS: Final = {
+    "s3:GetBucketPolicy": "open this page",
+    "s3:PutBucketPolicy": "change the policy",
+    "s3:ListBucket": "list objects",
+    "s3:GetObject": "download objects",
+    "s3:PutObject": "upload objects",
+}
 _POLICY_BLOCKS: Final = frozenset({"BlockPublicPolicy", "RestrictPublicBuckets"})
 
 
@@ -54,8 +69,25 @@ async def save_policy(page: Page) -> Response:
     if block is not None and "BlockPublicPolicy" in enabled_blocks(block.xml):
         await _publish(page, stored, text, block)
     else:
-        await stored.replace(page, text)
+        asked = confirmation_for(page.params["bucket"], POLICY.name, stored.text, text)
+        await _confirm(page, text, asked)
+        await stored.store(page, text)
     return redirect_after_save(page, "policy", "Saved the policy.")
+
+
+async def _confirm(page: Page, text: str, asked: Confirmation | None) -> None:
+    """Adds a warning to the question if the policy would deny the signed-in user."""
+    if lost := await denied_by_policy(page.api, page.params["bucket"], text, _OWN_ACTIONS):
+        abilities = ", ".join(_OWN_ACTIONS[action] for action in lost)
+        warning = f"Over your current connection, you will no longer be able to: {abilities}."
+        if "s3:PutBucketPolicy" in lost:
+            warning += " The root user of the bucket's account can always change the policy."
+        asked = (
+            asked._replace(text=f"{asked.text}\n\nThis policy denies you. {warning}")
+            if asked
+            else Confirmation("Save a policy that denies you?", warning, "Save anyway")
+        )
+    require_confirmation(page, asked)
 
 
 def _is_public(page: Page, text: str) -> bool:
@@ -75,9 +107,8 @@ async def _publish(
     asked = confirmation_for(page.params["bucket"], POLICY.name, "", text)
     effects = [] if asked is None else [asked.text]
     effects += [f'"{PUBLIC_ACCESS_OPTIONS[name][0]}" is turned off.' for name in lifted]
-    require_confirmation(
-        page, Confirmation("Allow public access?", "\n\n".join(effects), "Allow public access")
-    )
+    question = Confirmation("Allow public access?", "\n\n".join(effects), "Allow public access")
+    await _confirm(page, text, question)
     # The restriction is lifted last, so that a refused policy never publishes the stored one.
     await block.store(page, block_document(set(enabled) - {"BlockPublicPolicy"}))
     try:
@@ -98,16 +129,9 @@ async def remove_policy(page: Page) -> Response:
 async def simulate(page: Page) -> Response:
     """Evaluates a request against the policy in the editor, whether or not it is saved."""
     form = await page.form()
-    request: dict[str, Any] = {
-        "bucket": page.params["bucket"],
-        "action": form.get("action", "").strip(),
-        "key": form.get("key", ""),
-        "user": form.get("user", "").strip(),
-        "source_ip": form.get("source_ip", "").strip() or "127.0.0.1",
-        "secure_transport": bool(form.get("tls")),
-    }
-    if request["action"].lower() in ("s3:listbucket", "s3:listbucketversions"):
-        request |= {"key": "", "query": {"prefix": request["key"]} if request["key"] else {}}
+    bucket, action = page.params["bucket"], parse_action(form.get("action", ""))
+    path = parse_path(form.get("key", ""), "key", bucket, page.s3_url)
+    request = describe_request(action, bucket, path, "key") | describe_client(form)
     stored, draft = await POLICY.load(page), form.get("policy", "").strip()
     if draft:
         draft = _compact_if_too_large(submitted_policy(draft))
@@ -118,12 +142,9 @@ async def simulate(page: Page) -> Response:
             "The editor is empty. Enter a policy, or reload the page to test the saved one."
         )
     try:
-        result = await page.api.admin("POST", "/_admin/v1/account/policy/simulate", json=request)
+        result = await simulate_request(page, request, form.get("user", "").strip())
     except ApiError as error:
-        if error.code != "NoSuchUser" or not page.user.is_operator:
+        if error.code != "NoSuchUser":
             raise
-        # Administrators may also simulate the users of other accounts.
-        simulation = page.api.admin("POST", "/_admin/v1/policy/simulate", json=request)
-        if (result := await if_allowed(simulation)) is None:
-            raise
-    return page.render("buckets/simulation.html", result=result, is_draft="policy" in request)
+        raise FormError(f"{error.message} For a role, enter role/NAME.", "user") from error
+    return page.render("simulation.html", result=result, request=request)

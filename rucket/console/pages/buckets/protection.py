@@ -13,6 +13,7 @@ from rucket.console.pages.buckets.frame import (
 )
 from rucket.console.pages.buckets.stored import OBJECT_LOCK, VERSIONING, StoredConfiguration
 from rucket.console.pages.buckets.xml_text import leaf, node, serialize
+from rucket.validation.configurations import RETENTION_DAYS_MAX, RETENTION_YEARS_MAX
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -66,10 +67,16 @@ async def save_lock(page: Page) -> Response:
     stored = await OBJECT_LOCK.load_unchanged(page, form.get("revision", ""))
     rule = None
     if mode := form.get("mode", ""):
-        period = validate_whole_number(form.get("period", ""), "The retention period", minimum=1)
-        if not period:
-            raise FormError("Enter the retention period.")
         unit = "Years" if form.get("unit") == "Years" else "Days"
+        period = validate_whole_number(
+            form.get("period", ""),
+            f"The retention period in {unit.lower()}",
+            minimum=1,
+            maximum=RETENTION_YEARS_MAX if unit == "Years" else RETENTION_DAYS_MAX,
+            field="period",
+        )
+        if not period:
+            raise FormError("Enter the retention period.", "period")
         rule = node("Rule", node("DefaultRetention", leaf("Mode", mode), leaf(unit, period)))
     document = node(OBJECT_LOCK.root, leaf("ObjectLockEnabled", "Enabled"), rule)
     await stored.replace(page, serialize(document))

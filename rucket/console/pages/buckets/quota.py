@@ -64,8 +64,8 @@ async def save_quota(page: Page) -> Response:
     form = await page.form()
     size, unit = form.get("size", "").strip(), form.get("unit", "")
     if size and not (_AMOUNT.fullmatch(size) and unit in _UNITS):
-        raise FormError("The size limit must be a number such as 500 or 1.5.")
-    objects = validate_whole_number(form.get("objects", ""), "The object limit")
+        raise FormError("The size limit must be a number such as 500 or 1.5.", "size")
+    objects = validate_whole_number(form.get("objects", ""), "The object limit", field="objects")
     limits = {
         "max_bytes": int(Decimal(size) * _UNITS[unit]) if size else None,
         "max_objects": int(objects) if objects else None,

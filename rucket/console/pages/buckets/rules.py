@@ -62,6 +62,8 @@ class RuleEditor:
         multiline: The fields that have several values.
         defaults: The form values of a new rule.
         normalize: Converts a rule's XML paths and text values to a canonical form.
+        parsers: Correct or refuse the fields that the user has changed. The arguments are the
+            text, the field's name and the bucket's name.
         choices: Loads the options for the form, such as storage classes.
     """
 
@@ -71,6 +73,7 @@ class RuleEditor:
     from_fields: Callable[[Fields], Element]
     multiline: frozenset[str]
     defaults: Fields
+    parsers: Mapping[str, Callable[[str, str, str], str]]
     normalize: Callable[[Iterable[tuple[str, str]]], Iterable[tuple[str, str]]] = list
     choices: Callable[[Page], Awaitable[Mapping[str, Any]]] = _no_choices
 
@@ -134,14 +137,17 @@ class RuleEditor:
     async def _save(self, page: Page) -> Response:
         form = await page.form()
         names = self.to_fields(node("Rule"))
-        rule = self.from_fields(
-            {name: "\n".join(form.getlist(name)).replace("\r", "") for name in names}
-        )
+        fields = {name: "\n".join(form.getlist(name)).replace("\r", "") for name in names}
         text = form.get("position", "")
         # A new rule cannot overwrite anything, so other changes in the meantime do not matter.
         stored = await self._load_for(page, (form.get("revision") or "missing") if text else "")
         rules = list(stored.xml)
         position = self._position(text, rules, is_edited=True)
+        unchanged = names if position is None else self.to_fields(rules[position])
+        for name, parse in self.parsers.items():
+            if fields[name] != unchanged[name]:
+                fields[name] = parse(fields[name], name, page.params["bucket"])
+        rule = self.from_fields(fields)
         if position is None:
             rules.append(rule)
         else:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from xml.etree.ElementTree import ParseError
 
-from rucket.console.api import ApiError, optional
+from rucket.console.api import optional
 from rucket.console.confirmation import require_confirmation
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.effects import confirmation_for
@@ -91,15 +91,7 @@ class StoredConfiguration:
     async def store(self, page: Page, text: str) -> None:
         """Like `replace`, for a change that the user has already confirmed."""
         bucket, query = page.params["bucket"], {self.subresource.name: ""}
-        try:
-            await page.api.s3("PUT", bucket, query=query, headers=self.headers, body=text.encode())
-        except ApiError as error:
-            if error.code == "InvalidTag" and (key := error.details.get("TagKey")):
-                raise FormError(
-                    f'The tag "{key}" was rejected. {error.message.rstrip(".")}. Tags may contain '
-                    "letters, digits, spaces and the characters _ . : / = + - @."
-                ) from error
-            raise
+        await page.api.s3("PUT", bucket, query=query, headers=self.headers, body=text.encode())
 
     async def remove(self, page: Page) -> None:
         """Removes the configuration."""

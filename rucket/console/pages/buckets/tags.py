@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.console.inputs import parse_tag
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.frame import redirect_after_save, render_setting
 from rucket.console.pages.buckets.stored import TAGGING
@@ -40,9 +41,11 @@ async def save_tags(page: Page) -> Response:
     form = await page.form()
     stored = await TAGGING.load_unchanged(page, form.get("revision", ""))
     keys, values = form.getlist("key"), form.getlist("value")
-    tags = [(key, value) for key, value in zip(keys, values, strict=False) if key or value]
-    if len(keys) != len(values) or not all(key for key, _ in tags):
+    if len(keys) != len(values):
         raise FormError("Every tag needs a key.")
+    unchanged = tags_in(stored.xml)
+    rows = [row for row in zip(keys, values, strict=True) if "".join(row).strip()]
+    tags = [row if row in unchanged else parse_tag(*row, "") for row in rows]
     if len(tags) > _TAGS_MAX:
         raise FormError(f"A bucket can have at most {_TAGS_MAX} tags.")
     tag_set = node("TagSet", *(tag_node(key, value) for key, value in tags))

@@ -83,6 +83,30 @@ SECTION: Final = Section(
         post(f"{ACCOUNT.path}/key", accounts.create_key),
         post(f"{ACCOUNT.path}/key/delete", accounts.delete_key),
     ],
+    actions=[
+        *(f"iam:{verb}{kind.title}" for kind in _LISTED for verb in ("Create", "Delete")),
+        *(
+            f"iam:{verb}{kind.title}Policy"
+            for kind in _HOLDERS
+            for verb in ("Attach", "Detach", "Put", "Delete")
+        ),
+        *(
+            f"iam:{name.format(kind.title)}"
+            for kind in (USER, ROLE)
+            for name in (
+                "Tag{}",
+                "Untag{}",
+                "Put{}PermissionsBoundary",
+                "Delete{}PermissionsBoundary",
+            )
+        ),
+        *("iam:CreateAccessKey", "iam:UpdateAccessKey", "iam:DeleteAccessKey"),
+        *("iam:AddUserToGroup", "iam:RemoveUserFromGroup", "iam:SimulatePrincipalPolicy"),
+        *("iam:UpdateRole", "iam:UpdateAssumeRolePolicy", "iam:SetDefaultPolicyVersion"),
+        *("iam:CreatePolicyVersion", "iam:DeletePolicyVersion"),
+        *("admin:CreateUser", "admin:UpdateUser", "admin:DeleteUser", "admin:GetUserRateLimits"),
+        *("admin:CreateAccessKey", "admin:DeleteAccessKey"),
+    ],
     navigation=[
         *(
             NavItem(

@@ -8,6 +8,7 @@ from rucket.console.page import FormError
 from rucket.console.pages.identity.access_keys import render_secret
 from rucket.console.pages.identity.kinds import EntityKind, attempt, entity_name
 from rucket.console.pages.identity.listing import PAGE_SIZE
+from rucket.console.revisions import fields_text, require_revision, revision_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -18,6 +19,7 @@ ACCOUNT: Final = EntityKind(
     "Account", "Accounts", "building-2", "Separate tenants, each with its own buckets and users."
 )
 _API: Final = "/_admin/v1/users"
+_FIELDS: Final = ("display_name", "email", "disabled")
 
 
 def _segment(text: str) -> str:
@@ -61,13 +63,22 @@ async def create_account(page: Page) -> Response:
 async def show_account(page: Page) -> Response:
     """Shows an account and its access keys."""
     account = await page.api.admin("GET", _path(page))
-    return page.render("identity/account.html", kind=ACCOUNT, name=account["name"], account=account)
+    return page.render(
+        "identity/account.html",
+        kind=ACCOUNT,
+        name=account["name"],
+        account=account,
+        revision=revision_of(fields_text(account, _FIELDS)),
+    )
 
 
 async def save_account(page: Page) -> Response:
     """Saves an account's contact details, and enables or disables the account."""
     form = await page.form()
     fields = {name: form.get(name, "").strip() for name in ("display_name", "email")}
+    stored = await page.api.admin("GET", _path(page))
+    require_revision(fields_text(stored, _FIELDS), form.get("revision", ""))
+    fields["display_name"] = fields["display_name"] or stored["name"]
     await page.api.admin(
         "PATCH", _path(page), json={**fields, "disabled": bool(form.get("disabled"))}
     )

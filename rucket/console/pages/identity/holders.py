@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from rucket.console.api import ApiError
+from rucket.console.inputs import parse_tag
 from rucket.console.page import FormError
 from rucket.console.pages.identity.access_keys import keys_of, show_secret
 from rucket.console.pages.identity.kinds import (
@@ -15,20 +16,25 @@ from rucket.console.pages.identity.kinds import (
     USER,
     all_records,
     attempt,
+    details_text,
     entity_name,
     record_of,
     records_in,
+    require_unchanged_details,
 )
 from rucket.console.pages.identity.listing import PAGE_SIZE
 from rucket.console.pages.identity.permissions import attached_policies, inline_policies
 from rucket.console.policy_text import for_editing, submitted_policy
-from rucket.console.revisions import require_revision, revision_of
+from rucket.console.revisions import fields_text, require_revision, revision_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
     from rucket.console.pages.identity.kinds import EntityKind
+
+
+_ROLE_FIELDS: Final = ("AssumeRolePolicyDocument", "Description", "MaxSessionDuration")
 
 
 async def show_holder(kind: EntityKind, page: Page) -> Response:
@@ -48,6 +54,7 @@ async def show_holder(kind: EntityKind, page: Page) -> Response:
     context: dict[str, Any] = {
         "attached": await attempt(attached_policies(page, kind, name)),
         "inline": await attempt(inline_policies(page, kind, name)),
+        "revision": revision_of(details_text(element)),
         "tags": [] if element is None else records_in(element, "Tags"),
     }
     if kind is USER:
@@ -149,7 +156,7 @@ async def show_role_form(page: Page) -> Response:
         name=name,
         record=record,
         text=text,
-        revision=revision_of(text),
+        revision=revision_of(fields_text(record, _ROLE_FIELDS)),
     )
 
 
@@ -168,7 +175,7 @@ async def save_role(page: Page) -> Response:
         return page.redirect(ROLE.url(page, name), toast=f"Created the role {name}.")
     record = record_of((await page.api.iam("GetRole", RoleName=name))[0])
     stored = for_editing(unquote(record["AssumeRolePolicyDocument"]))
-    require_revision(stored, form.get("revision", ""))
+    require_revision(fields_text(record, _ROLE_FIELDS), form.get("revision", ""))
     # Storing an unchanged trust policy would extend it to users that were recreated since.
     if trust != stored.replace("\r\n", "\n").strip():
         await page.api.iam("UpdateAssumeRolePolicy", RoleName=name, PolicyDocument=trust)
@@ -201,7 +208,9 @@ def _membership(kind: EntityKind, name: str, other: str) -> tuple[str, str]:
 async def add_tag(kind: EntityKind, page: Page) -> Response:
     """Sets a tag on a user or role."""
     form, name = await page.form(), entity_name(page)
-    tag = {"Key": form.get("key", ""), "Value": form.get("value", "")}
+    key, value = parse_tag(form.get("key", ""), form.get("value", ""), "value")
+    await require_unchanged_details(page, kind, form.get("revision", ""))
+    tag = {"Key": key, "Value": value}
     await page.api.iam(f"Tag{kind.title}", Tags=[tag], **kind.selector(name))
     return page.redirect(kind.url(page, name), toast="Saved the tag.")
 

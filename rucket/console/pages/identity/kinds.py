@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
+from rucket.console.revisions import require_revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -125,3 +126,17 @@ async def all_records(page: Page, action: str, name: str, **parameters: Any) -> 
         if not (marker := result.findtext("Marker")):
             break
     return records
+
+
+def details_text(entity: Element | None) -> str:
+    """Returns the tags and the boundary of a user or role, as the text of a revision."""
+    if entity is None:
+        return ""
+    return ascii((records_in(entity, "Tags"), entity.findtext(".//PermissionsBoundaryArn")))
+
+
+async def require_unchanged_details(page: Page, kind: EntityKind, revision: str) -> None:
+    """Checks that a new tag or boundary replaces nothing that the page did not show."""
+    request = page.api.iam(f"Get{kind.title}", **kind.selector(entity_name(page)))
+    result, _ = await attempt(request)
+    require_revision(details_text(None if result is None else result.find(kind.title)), revision)

@@ -5,11 +5,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
-from rucket.console.api import optional
+from rucket.console.api import ApiError, optional
+from rucket.console.inputs import parse_place
 from rucket.console.page import FormError
-from rucket.console.pages.identity.kinds import all_records, attempt, entity_name, record_of
+from rucket.console.pages.identity.kinds import (
+    all_records,
+    attempt,
+    entity_name,
+    record_of,
+    require_unchanged_details,
+)
 from rucket.console.policy_text import for_editing, submitted_policy
 from rucket.console.revisions import require_revision, revision_of
+from rucket.console.simulation import (
+    describe_client,
+    describe_request,
+    parse_action,
+    simulate_request,
+)
+from rucket.policy.actions import ACTIONS
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -56,6 +70,7 @@ async def detach(kind: EntityKind, page: Page) -> Response:
 async def set_boundary(kind: EntityKind, page: Page) -> Response:
     """Sets the permissions boundary."""
     name, arn = entity_name(page), await _chosen_arn(page)
+    await require_unchanged_details(page, kind, (await page.form()).get("revision", ""))
     action = f"Put{kind.title}PermissionsBoundary"
     await page.api.iam(action, PermissionsBoundary=arn, **kind.selector(name))
     return page.redirect(kind.url(page, name), toast="Set the permissions boundary.")
@@ -114,19 +129,42 @@ async def delete_inline(kind: EntityKind, page: Page) -> Response:
 
 
 async def simulate(page: Page) -> Response:
-    """Evaluates an action against the policies of a user, group or role."""
+    """Evaluates a request of a user, group or role, including the bucket's policy and ACLs."""
     form = await page.form()
-    resource = form.get("resource", "").strip() or "*"
-    if resource != "*" and not resource.startswith("arn:"):
-        resource = f"arn:aws:s3:::{resource}"
-    result = await page.api.iam(
+    action, arn = parse_action(form.get("action", "")), form.get("arn", "")
+    resource, gap = form.get("resource", "").strip() or "*", ""
+    client = describe_client(form)
+    if action in ACTIONS and resource == "*":
+        gap = "you entered no bucket or object"
+    elif action in ACTIONS:
+        bucket, path = parse_place(resource, "resource", page.s3_url)
+        request = describe_request(action, bucket, path, "resource") | client
+        resource = f"arn:aws:s3:::{bucket}/{request.get('key', '')}".removesuffix("/")
+        try:
+            if action != "s3:CreateBucket":
+                result = await simulate_request(page, request, arn)
+                return page.render("simulation.html", result=result, request=request)
+        except ApiError as error:
+            if error.code == "NoSuchBucket":
+                raise FormError(f"There is no bucket named {bucket}.", "resource") from error
+            if error.code != "AccessDenied":
+                raise
+            gap = f"you cannot test the policy and the ACLs of the bucket {bucket}"
+    elif resource != "*" and not resource.startswith("arn:"):
+        raise FormError(f"For the action {action}, enter an ARN or nothing.", "resource")
+    values = {
+        "aws:SourceIp": client["source_ip"],
+        "aws:SecureTransport": client["secure_transport"],
+    }
+    evaluation = await page.api.iam(
         "SimulatePrincipalPolicy",
-        PolicySourceArn=form.get("arn", ""),
-        ActionNames=[form.get("action", "").strip()],
+        PolicySourceArn=arn,
+        ActionNames=[action],
         ResourceArns=[resource],
+        ContextEntries=[
+            {"ContextKeyName": name, "ContextKeyValues": [value]} for name, value in values.items()
+        ],
     )
-    return page.render(
-        "identity/simulation.html",
-        result=record_of(result),
-        missing=[key.text for key in result.iterfind(".//MissingContextValues/member")],
-    )
+    if missing := [key.text or "" for key in evaluation.iterfind(".//MissingContextValues/member")]:
+        gap = gap or f"the policies also test {', '.join(missing)}"
+    return page.render("identity/simulation.html", result=record_of(evaluation), gap=gap)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from rucket.console.inputs import as_folder, parse_path, parse_place
 from rucket.console.page import FormError
 from rucket.console.policy_text import compact, submitted_policy
 
@@ -49,26 +50,42 @@ async def add_statement(page: Page) -> Response:
     addition = await page.json(_Addition)
     text = addition.policy.strip()
     policy = json.loads(submitted_policy(text)) if text else {"Version": "2012-10-17"}
-    statement = _statement(
-        addition.template,
-        page.query.get("bucket", ""),
-        addition.value.strip(),
-        page.user.account_id,
-    )
+    statements = _statements(page, addition.template, addition.value.strip())
     existing = policy.get("Statement", [])
-    policy["Statement"] = [*(existing if isinstance(existing, list) else [existing]), statement]
+    policy["Statement"] = [*(existing if isinstance(existing, list) else [existing]), *statements]
     return page.json_response({"policy": json.dumps(policy, indent=2, ensure_ascii=False)})
 
 
-def _statement(template: str, bucket: str, value: str, account_id: str) -> dict[str, Any]:
-    """Builds a template's statement. `value` is what the user entered for the template."""
+def _statements(page: Page, template: str, value: str) -> list[dict[str, Any]]:
+    """Builds a template's statements. `value` is what the user entered for the template."""
     actions = _READ + _WRITE if template.endswith("write") else _READ
-    if template in ("read", "write"):
-        if not value:
-            raise FormError("Enter the name of the bucket.")
-        return {"Effect": "Allow", "Action": actions, "Resource": _resources(value)}
+    if template not in ("read", "write"):
+        return [_statement(page, template, value, actions)]
+    if not value:
+        raise FormError("Enter the name of the bucket.")
+    bucket, path = parse_place(value, "", page.s3_url)
+    if not (pattern := _folder_pattern(path)).removesuffix("*"):
+        return [{"Effect": "Allow", "Action": actions, "Resource": _resources(bucket)}]
+    arn = f"arn:aws:s3:::{bucket}"
+    on_objects = [action for action in actions if "Bucket" not in action]
+    condition = {"StringLike": {"s3:prefix": pattern}}
+    return [
+        {"Effect": "Allow", "Action": on_objects, "Resource": f"{arn}/{pattern}"},
+        {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": arn, "Condition": condition},
+    ]
+
+
+def _folder_pattern(path: str) -> str:
+    if "*" in path or "?" in path:
+        raise FormError("Enter a folder without the wildcards * and ?, such as public/images.")
+    return f"{as_folder(path, '')}*"
+
+
+def _statement(page: Page, template: str, value: str, actions: list[str]) -> dict[str, Any]:
+    bucket, account_id = page.query.get("bucket", ""), page.user.account_id
     if template == "public":
-        resource = f"arn:aws:s3:::{bucket}/{value}*"
+        pattern = _folder_pattern(parse_path(value, "", bucket, page.s3_url))
+        resource = f"arn:aws:s3:::{bucket}/{pattern}"
         return {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resource}
     if template == "tls":
         return {

@@ -12,7 +12,7 @@ from rucket.console.pages.identity.access_keys import render_secret
 from rucket.console.pages.identity.kinds import attempt
 from rucket.console.pages.identity.listing import PAGE_SIZE
 from rucket.console.policy_text import submitted_policy
-from rucket.console.revisions import require_revision, revision_of
+from rucket.console.revisions import fields_text, require_revision, revision_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 PATH: Final = "/identity/service-keys"
 _API: Final = "/_admin/v1/service-keys"
+_FIELDS: Final = ("name", "description", "policy", "expiration")
 _DAYS: Final = re.compile("[1-9][0-9]{0,3}")
 _DAY_S: Final = 24 * 60 * 60
 
@@ -68,7 +69,7 @@ async def show_form(page: Page) -> Response:
         user=page.query.get("user", ""),
         key=key,
         text=text,
-        revision=revision_of(text),
+        revision=revision_of(fields_text(key or {}, _FIELDS)),
     )
 
 
@@ -92,7 +93,7 @@ async def save_key(page: Page) -> Response:
         raise FormError("Choose when the key expires.")
     if "key" in page.query:
         stored = await page.api.admin("GET", _key_path(page))
-        require_revision(_policy_text(stored), form.get("revision", ""))
+        require_revision(fields_text(stored, _FIELDS), form.get("revision", ""))
         await page.api.admin("PATCH", _key_path(page), json=fields)
         return page.redirect(_list_url(page), toast="Saved the service key.")
     key = await page.api.admin("POST", _API, json={**fields, "user": page.query.get("user", "")})

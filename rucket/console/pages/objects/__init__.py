@@ -7,6 +7,7 @@ from rucket.console.pages.objects import (
     destinations,
     details,
     editing,
+    links,
     reading,
     restoring,
     restricted,
@@ -16,14 +17,17 @@ from rucket.console.pages.objects import (
     uploads,
     versions,
 )
-from rucket.console.sections import Section, delete, get, post, put
+from rucket.console.sections import NavItem, Section, delete, get, post, put
 
 _BASE = "/buckets/{bucket}/objects"
 
 SECTION = Section(
     routes=[
+        get(links.PATH, links.list_links),
+        post(f"{links.PATH}/withdraw", links.withdraw_link),
         get(_BASE, browsing.browse),
         post(f"{_BASE}/folder", browsing.create_folder),
+        post(f"{_BASE}/open", restricted.open_folder),
         get(f"{_BASE}/usage", browsing.usage_step),
         get(f"{_BASE}/search", searching.search_page),
         get(f"{_BASE}/search/step", searching.search_step),
@@ -32,6 +36,7 @@ SECTION = Section(
         get(f"{_BASE}/download", reading.download),
         post(f"{_BASE}/share", reading.share),
         get(f"{_BASE}/zip", archives.download_folder),
+        post(f"{_BASE}/zip", archives.download_folder),
         get(f"{_BASE}/versions", restricted.optional_panel(versions.list_versions, "the versions")),
         post(f"{_BASE}/restore", versions.restore),
         post(f"{_BASE}/undelete", versions.undelete),
@@ -57,5 +62,5 @@ SECTION = Section(
         get(f"{_BASE}/unfinished", unfinished.list_uploads),
         post(f"{_BASE}/unfinished/abort", unfinished.abort),
     ],
-    navigation=[],
+    navigation=[NavItem("Share links", links.PATH, icon="link", group="Storage", order=20)],
 )

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 from stream_zip import ZIP_AUTO, async_stream_zip
 
 from rucket.console.api import ApiError
@@ -24,6 +25,7 @@ from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
 from rucket.console.pages.objects.paging import PAGE_SIZE
+from rucket.model.encoding.decoders import json_decoder
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -58,11 +60,14 @@ _FORBIDDEN: Final = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|[. ](?=[. ]*\Z)')
 _DEVICE: Final = re.compile(r"(con|prn|aux|nul|com\d|lpt\d) *(\.|\Z)", re.IGNORECASE)
 _SEGMENT_BYTES_MAX: Final = 240
 
+type _Selection = tuple[list[str], list[str]]
+
 
 async def download_folder(page: Page) -> Response:
     """Sends all current objects under a prefix, or offers to skip those that cannot be read."""
-    location = ObjectLocation(page)
-    count, unreadable_count, examples = await _survey(page, location)
+    location, names = ObjectLocation(page), await _selected_names(page)
+    selection = _selection(location, names)
+    count, unreadable_count, examples = await _survey(page, location, selection)
     if unreadable_count == count or (unreadable_count and not _may_skip(page)):
         return page.render(
             "objects/zip_refusals.html",
@@ -71,12 +76,13 @@ async def download_folder(page: Page) -> Response:
             count=count,
             unreadable_count=unreadable_count,
             examples=examples,
+            names=names,
             skipped_list=_SKIPPED_LIST,
         )
     # A refusal can be shown only before the download starts, so the directory is charged now.
     page.memory.add(count * _BYTES_PER_MEMBER)
     ended = asyncio.Event()
-    chunks = aiter(async_stream_zip(_members(page, location, ended), _CHUNK_BYTES))
+    chunks = aiter(async_stream_zip(_members(page, location, selection, ended), _CHUNK_BYTES))
     first = await anext(chunks)  # A failure at the start can still be shown as an error page.
     filename = f"{name_of(location.prefix).strip('.') or location.bucket}.zip"
     return untrusted_response(
@@ -88,17 +94,25 @@ def _may_skip(page: Page) -> bool:
     return page.query.get("skip") == "1"
 
 
-def _selection(page: Page, location: ObjectLocation) -> tuple[list[str], list[str]]:
+async def _selected_names(page: Page) -> list[str]:
+    """Reads a JSON list, because browsers normalize line breaks in form values."""
+    try:
+        return json_decoder(list[str]).decode((await page.form()).get("names", "[]"))
+    except msgspec.DecodeError as error:
+        raise FormError("The selection is not valid. Reload the page.") from error
+
+
+def _selection(location: ObjectLocation, names: list[str]) -> _Selection:
     """Returns the prefixes and the keys to download. Without names, that is the whole folder."""
-    paths = [location.prefix + name for name in dict.fromkeys(page.query.getlist("name")) if name]
+    paths = [location.prefix + name for name in dict.fromkeys(names) if name]
     if len(paths) > PAGE_SIZE:
         raise FormError(f"Select 1 to {PAGE_SIZE} objects or folders.")
     keys = [path for path in paths if not path.endswith("/")]
     return [path for path in paths if path.endswith("/")] if paths else [location.prefix], keys
 
 
-async def _entries(page: Page, location: ObjectLocation) -> AsyncIterator[Entry]:
-    prefixes, keys = _selection(page, location)
+async def _entries(page: Page, selection: _Selection) -> AsyncIterator[Entry]:
+    prefixes, keys = selection
     for prefix in prefixes:
         token = None
         while True:
@@ -113,14 +127,16 @@ async def _entries(page: Page, location: ObjectLocation) -> AsyncIterator[Entry]
                 yield entry
 
 
-async def _survey(page: Page, location: ObjectLocation) -> tuple[int, int, list[tuple[str, str]]]:
+async def _survey(
+    page: Page, location: ObjectLocation, selection: _Selection
+) -> tuple[int, int, list[tuple[str, str]]]:
     """Counts all objects and the unreadable objects, and gives the reasons for the first few.
 
     Once a download has started, the browser can no longer show why it fails.
     """
     count = unreadable_count = 0
     examples: list[tuple[str, str]] = []
-    prefixes, keys = _selection(page, location)
+    prefixes, keys = selection
     for prefix in prefixes:
         token = None
         while True:
@@ -173,12 +189,12 @@ async def _body(
 
 
 async def _members(
-    page: Page, location: ObjectLocation, ended: asyncio.Event
+    page: Page, location: ObjectLocation, selection: _Selection, ended: asyncio.Event
 ) -> AsyncIterator[AsyncMemberFile]:
     names, count = ArchivePaths(), 0
     start = len(folder_of(location.prefix))
     skipped = bytearray()
-    async for entry in _entries(page, location):
+    async for entry in _entries(page, selection):
         # The archive's thread outlives a cancelled download. Nothing would close a stream that
         # it opened afterwards.
         if ended.is_set():

@@ -34,11 +34,14 @@ async def delete_object(page: Page) -> Response:
     )
 
 
-async def delete_current(page: Page, key: str) -> None:
-    """Deletes an object, unless its delete marker would replace an older version."""
-    await page.api.s3(
-        "DELETE", page.params["bucket"], key, headers={"x-rucket-keep-versions": "true"}
-    )
+async def delete_current(page: Page, key: str) -> str:
+    """Deletes an object, unless its delete marker would replace an older version.
+
+    Returns the ID of the delete marker, or an empty string.
+    """
+    headers = {"x-rucket-keep-versions": "true"}
+    reply = await page.api.s3("DELETE", page.params["bucket"], key, headers=headers)
+    return reply.headers.get("x-amz-version-id", "")
 
 
 async def delete_selected(page: Page) -> Response:
@@ -52,7 +55,7 @@ async def undelete_selected(page: Page) -> Response:
 
 
 async def _change_selected(
-    page: Page, field: str, change: Callable[[Page, str], Awaitable[None]], verb: str
+    page: Page, field: str, change: Callable[[Page, str], Awaitable[object]], verb: str
 ) -> Response:
     """Changes each key in a form field.
 

@@ -91,7 +91,9 @@ def _preview(key: str, headers: Mapping[str, str]) -> str:
         return "archived"
     if not size_bytes:
         return "empty"
-    kind = kind_of(media_type(key, headers.get("content-type", "")))
+    media = media_type(key, headers.get("content-type", ""))
+    # The text preview examines the content, so it can be tried for a file such as README.
+    kind = {"application/octet-stream": "text", "application/pdf": "pdf"}.get(media, kind_of(media))
     is_too_large = kind == "image" and size_bytes > _IMAGE_PREVIEW_BYTES_MAX
     return "" if is_too_large or "content-encoding" in headers else kind
 

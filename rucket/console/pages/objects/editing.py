@@ -9,6 +9,7 @@ import msgspec
 
 from rucket.console.confirmation import Confirmation, require_confirmation
 from rucket.console.formatting import format_plural, to_datetime
+from rucket.console.inputs import parse_tag
 from rucket.console.page import FormError
 from rucket.console.pages.objects.locations import ObjectLocation
 from rucket.wire.xml.escaping import escape
@@ -35,17 +36,25 @@ _INPUT_FIELD_TRANSLATION: Final = str.maketrans("\0", "\ufffd", "\r\n")
 async def save_tags(page: Page) -> Response:
     """Replaces a version's tags, unless the object has changed since the form was shown."""
     location = ObjectLocation(page)
-    if (await _stored_metadata(page, location))["revision"] != (await page.form()).get("revision"):
-        raise FormError(
-            "The object has changed since you opened this page, so the tags were not saved. "
-            "Reload the page and repeat your change."
-        )
+    await _require_unchanged(page, location, "the tags were")
+    query = {"tagging": "", "versionId": location.version}
+    stored = (await page.api.s3("GET", location.bucket, location.key, query=query)).xml
+    unchanged = [(tag.findtext("Key"), tag.findtext("Value", "")) for tag in stored.iter("Tag")]
+    pairs = [it if it in unchanged else parse_tag(*it, "") for it in (await _pairs(page)).items()]
     tags = "".join(
         f"<Tag><Key>{escape(name)}</Key><Value>{escape(value)}</Value></Tag>"
-        for name, value in (await _pairs(page)).items()
+        for name, value in pairs
     )
     await _put(page, location, "tagging", f"<Tagging><TagSet>{tags}</TagSet></Tagging>")
     return page.redirect(location.object_url(), toast="The tags were saved.")
+
+
+async def _require_unchanged(page: Page, location: ObjectLocation, subject: str) -> None:
+    if (await _stored_metadata(page, location))["revision"] != (await page.form()).get("revision"):
+        raise FormError(
+            f"The object has changed since you opened this page, so {subject} not saved. "
+            "Reload the page and repeat your change."
+        )
 
 
 async def save_metadata(page: Page) -> Response:
@@ -54,7 +63,7 @@ async def save_metadata(page: Page) -> Response:
     stored = (await _stored_metadata(page, location))["user_metadata"]
     # A value that was not edited is taken from the object, because the field may have changed it.
     user_metadata = {
-        name: stored[name]
+        name.strip(): stored[name]
         if name in stored and stored[name].translate(_INPUT_FIELD_TRANSLATION) == value
         else value
         for name, value in (await _pairs(page)).items()
@@ -80,11 +89,14 @@ async def save_retention(page: Page) -> Response:
         try:
             until = datetime.fromisoformat(form.get("until", "")).replace(tzinfo=UTC)
         except ValueError:
-            raise FormError("Enter the date and time at which the retention ends.") from None
+            raise FormError(
+                "Enter the date and time at which the retention ends.", "until"
+            ) from None
         if mode.strip().upper() == "COMPLIANCE":
             require_confirmation(page, _compliance_question(page, until))
         date = until.isoformat().replace("+00:00", "Z")
         content = f"<Mode>{escape(mode)}</Mode><RetainUntilDate>{date}</RetainUntilDate>"
+    await _require_unchanged(page, location, "the retention was")
     headers = {"x-amz-bypass-governance-retention": "true"} if form.get("bypass", "") else {}
     await _put(page, location, "retention", f"<Retention>{content}</Retention>", headers)
     return page.redirect(_origin(page, location), toast="The retention was saved.")
@@ -94,7 +106,7 @@ def _compliance_question(page: Page, until: datetime) -> Confirmation:
     """States the period as well as the date, so that a mistyped year stands out."""
     days = (until - to_datetime(page.now_ms)) / timedelta(days=1)
     if days <= 0:
-        raise FormError("The retention must end in the future. Enter a later date.")
+        raise FormError("The retention must end in the future. Enter a later date.", "until")
     if days >= 2 * _DAYS_PER_YEAR:
         period = format_plural(round(days / _DAYS_PER_YEAR), "year")
     else:

@@ -38,10 +38,20 @@ class Listing(NamedTuple):
 
 
 async def list_objects(
-    page: Page, prefix: str, limit: int, *, delimiter: str | None = None, after: str | None = None
+    page: Page,
+    prefix: str,
+    limit: int,
+    *,
+    delimiter: str | None = None,
+    after: str | None = None,
+    start_after: str | None = None,
 ) -> Listing:
     """Lists current objects. `after` is a continuation token."""
-    query = {"list-type": 2, "continuation-token": after or None}
+    query = {
+        "list-type": 2,
+        "continuation-token": after or None,
+        "start-after": start_after or None,
+    }
     root = await _list(page, prefix, limit, delimiter, query)
     token = root.findtext("NextContinuationToken")
     return _listing(root, {"after": token} if token else {})

@@ -9,13 +9,12 @@ import mimetypes
 import re
 from typing import TYPE_CHECKING, Final
 
+from rucket.console.formatting import format_key
 from rucket.console.page import FormError
 
 if TYPE_CHECKING:
     from rucket.console.page import Page
 
-_CONTROL_PICTURES: Final = {code: 0x2400 + code for code in range(32)} | {0x7F: 0x2421}
-_DIRECTION_CONTROLS: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
 _GENERIC_TYPES: Final = frozenset({"", "binary/octet-stream", "application/octet-stream"})
 _TEXT_TYPES: Final = re.compile(
     r"text/.*|application/(.*[+-])?(json|xml|yaml|javascript|sh|toml|sql)"
@@ -72,7 +71,7 @@ class ObjectLocation:
     @staticmethod
     def label(name: str) -> str:
         """Makes control characters and empty names visible."""
-        return _DIRECTION_CONTROLS.sub("\ufffd", name.translate(_CONTROL_PICTURES)) or "/"
+        return format_key(name)
 
     @staticmethod
     def icon(key: str) -> str:

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from rucket.console.page import Page
 
 TEXT_PREVIEW_BYTES: Final = 64 * 1024
+_INVALID_SHARE_MAX: Final = 0.2
+"""Text in an old encoding has a few bytes that are not UTF-8. Binary data has many."""
 _REQUEST_HEADERS: Final = ("range", "if-range", "if-match", "if-unmodified-since")
 _RESPONSE_HEADERS: Final = (
     *("content-length", "content-range", "accept-ranges"),
@@ -28,7 +30,7 @@ async def download(page: Page) -> Response:
         "GET",
         location.bucket,
         location.key,
-        query={"versionId": location.version},
+        query={"versionId": location.version, "x-rucket-conflict": page.query.get("conflict")},
         headers={
             name: request_headers[name] for name in _REQUEST_HEADERS if name in request_headers
         },
@@ -62,7 +64,7 @@ async def text_preview(page: Page) -> Response:
     return page.render(
         "objects/text.html",
         text=text,
-        is_binary="\0" in text,
+        is_binary="\0" in text or text.count("\ufffd") > len(text) * _INVALID_SHARE_MAX,
         cut_at=len(reply.body) * is_truncated,
     )
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from rucket.console.page import Page
 
-_OPTIONS = ("time", "keep-new", "include-uncertain")
+_OPTIONS = ("time", "keep-new", "include-uncertain", "deleted-until")
 
 
 async def restore_page(page: Page) -> Response:

@@ -6,6 +6,7 @@ from functools import wraps
 from typing import TYPE_CHECKING
 
 from rucket.console.api import ApiError
+from rucket.console.inputs import as_folder, parse_path
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of
 
 if TYPE_CHECKING:
@@ -29,6 +30,13 @@ def show_unlistable(page: Page, error: ApiError) -> Response:
     return page.render(
         "objects/denied.html", error.status, place=place, locations=locations, error=error
     )
+
+
+async def open_folder(page: Page) -> Response:
+    """Opens the folder whose path the user has typed."""
+    place = ObjectLocation(page)
+    path = parse_path((await page.form()).get("prefix", ""), "prefix", place.bucket, page.s3_url)
+    return page.redirect(place.url(prefix=as_folder(path, "prefix")))
 
 
 def optional_panel(handler: Handler, what: str) -> Handler:

@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from rucket.console.access import load_access
-from rucket.console.api import ApiError
+from rucket.console.api import ApiError, optional
 from rucket.console.page import FormError
 from rucket.console.pages.objects import listings
 from rucket.console.pages.objects.locations import ObjectLocation
@@ -82,6 +82,20 @@ async def remove_delete_markers(page: Page, key: str) -> None:
         )
     for marker in reversed(markers):
         await delete_version(page, key, marker.version, '""')
+
+
+async def undo_deletion(page: Page, key: str, marker: str) -> bool:
+    """Restores the version that a delete marker hides. Returns False if the key has changed."""
+    listing = await listings.list_versions(page, key, _MARKERS_MAX + 1)
+    found = [entry for entry in listing.entries if entry.key == key]
+    if not found or found[0].version != marker:
+        return False
+    hidden = next((entry for entry in found if not entry.is_delete_marker), None)
+    if hidden is None:
+        raise FormError("The object has no version left to restore.")
+    query = {"x-rucket-revert": "", "versionId": hidden.version, "if-latest": marker}
+    request = page.api.s3("POST", page.params["bucket"], key, query=query)
+    return await optional(request, "PreconditionFailed") is not None
 
 
 async def delete_version(page: Page, key: str, version: str, etag: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.api import ApiError
@@ -69,7 +70,23 @@ def _forms(name: str) -> dict[str, str]:
         case [account, user] if account and user:
             return {"user": f"/_admin/v1/accounts/{account}/users/{user}/rate-limits"}
         case _:
-            raise FormError("Enter the name of an account, or ACCOUNT/NAME for an IAM user.")
+            raise FormError(
+                "Enter the name of an account, or ACCOUNT/NAME for an IAM user.", "name"
+            )
+
+
+async def choose_tenant(page: Page) -> Response:
+    """Opens the forms of an account, or else of an IAM user of the signed-in account."""
+    name = (await page.form()).get("name", "").strip().strip("/")
+    for candidate in [name] if "/" in name else [name, f"{page.user.account_id}/{name}"]:
+        try:
+            await _if_allowed(page.api.admin("GET", _forms(candidate)["user"]))
+        except ApiError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+        else:
+            return page.redirect(page.url(f"{PATH}/edit", name=candidate))
+    raise FormError(f"There is no account or user named {name}. Check the spelling.", "name")
 
 
 async def show_tenant(page: Page) -> Response:

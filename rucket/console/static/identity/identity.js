@@ -38,6 +38,7 @@ Rucket.ready("[data-policy-editor]", (editor) => {
   add.addEventListener("click", async () => {
     if (text.readOnly) return;
     text.readOnly = true;
+    Rucket.clearErrors(editor);
     const json = { policy: text.value, template: template.value, value: value.value };
     try {
       const response = await Rucket.fetch(editor.dataset.policyEditor, { method: "POST", json });
@@ -47,7 +48,7 @@ Rucket.ready("[data-policy-editor]", (editor) => {
       text.scrollTop = text.scrollHeight;
       text.dispatchEvent(new Event("input"));
     } catch (error) {
-      Rucket.toast(error.message, "danger");
+      Rucket.showFieldError(value, error.message);
     } finally {
       text.readOnly = false;
     }

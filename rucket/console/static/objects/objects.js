@@ -94,9 +94,11 @@
       url: root.dataset.empty,
       method: "POST",
       token,
-      onStep(step) {
+      onStep(step, wasRepeated) {
         addNumbers(totals, step);
-        const { deleted_count: deleted, kept_count: kept, failed_count: failed } = totals;
+        const { kept_count: kept, failed_count: failed } = totals;
+        if (wasRepeated && !step.next_token) totals.deleted_count = Math.max(totals.deleted_count, total - kept - failed);
+        const deleted = totals.deleted_count;
         find("progress").value = step.next_token ? deleted + kept + failed : total;
         find("[data-progress]").textContent = [
           `Deleted ${number(deleted)} of ${number(total)} (${Rucket.bytes(totals.deleted_size_bytes)}).`,
@@ -104,7 +106,7 @@
           failed ? `Could not delete ${number(failed)}.` : "",
         ].join(" ");
         showFailures(panel, step.failures, failed, "could not be deleted");
-        if (undo) undo.href = withQuery(undo.href, { time: step.undo_time, "keep-new": true });
+        if (undo) undo.href = withQuery(undo.href, { time: step.undo_time, "deleted-until": step.deleted_until });
       },
       onState(state) {
         find("h2").textContent = titles[state];
@@ -151,6 +153,11 @@
 
   Rucket.ready(".pairs", (list) => {
     const template = list.querySelector("template");
+    const stored = [...list.querySelectorAll(".pair")];
+    list.closest("form").addEventListener("reset", () => {
+      list.querySelectorAll(".pair").forEach((row) => row.remove());
+      template.before(...stored);
+    });
     list.addEventListener("click", ({ target }) => {
       if (target.closest("[data-add-pair]")) {
         template.before(template.content.cloneNode(true));
@@ -169,6 +176,7 @@
       form.elements.until.required = true;
     };
     form.addEventListener("change", update);
+    form.addEventListener("reset", () => setTimeout(update)); // The event precedes the reset.
     update();
   });
 

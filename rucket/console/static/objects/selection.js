@@ -3,8 +3,7 @@
 
 (() => {
   const { addNumbers, createJob, number, plural, showFailures, withQuery } = Rucket.steps;
-  const VERBS = { copy: ["Copy", "Copied"], move: ["Move", "Moved"], rename: ["Rename", "Renamed"], delete: ["Delete", "Deleted"] };
-  const URL_LENGTH_MAX = 7000; // Proxies commonly refuse more than 8 KiB.
+  const VERBS = { copy: ["Copy", "Copied"], move: ["Move", "Moved"], rename: ["Rename", "Renamed"], delete: ["Delete", "Deleted"], undelete: ["Undelete", "Undeleted"] };
   const checked = (name) => [...document.querySelectorAll(`[form=selection][name=${name}]:checked`)].map((box) => decodeURIComponent(box.value));
   const describe = (objects, folders) => [folders && plural(folders, "folder"), objects && plural(objects, "object")].filter(Boolean).join(" and ");
 
@@ -12,17 +11,17 @@
     const table = form.parentElement.querySelector("table");
     const all = table.querySelector("[data-select-all]");
     const boxes = [...table.querySelectorAll("[form=selection]")];
-    form.querySelector("[data-download]").onclick = ({ currentTarget }) => downloadSelected(currentTarget.dataset);
+    form.querySelector("[data-download]").onclick = downloadSelected;
     table.addEventListener("change", ({ target }) => {
       if (target === all) for (const box of boxes) box.checked = all.checked;
-      const [keys, folders, deleted] = ["key", "folder", "deleted"].map((name) => checked(name).length);
-      const count = keys + folders + deleted;
+      const [keys, folders, deleted, deletedFolders] = ["key", "folder", "deleted", "deleted_folder"].map((name) => checked(name).length);
+      const count = keys + folders + deleted + deletedFolders;
       all.checked = count === boxes.length;
       all.indeterminate = count > 0 && !all.checked;
       form.hidden = !count;
       form.dataset.confirmTitle = `Delete ${plural(keys, "object")}?`;
-      form.querySelector("strong").textContent = `${describe(keys + deleted, folders)} selected`;
-      const applies = { current: keys + folders, objects: keys && !folders, folders, deleted };
+      form.querySelector("strong").textContent = `${describe(keys + deleted, folders + deletedFolders)} selected`;
+      const applies = { current: keys + folders, objects: keys && !folders, folders, deleted: deleted && !deletedFolders, deletedFolders };
       for (const button of form.querySelectorAll("[data-needs]")) button.hidden = button.disabled = !applies[button.dataset.needs];
     });
   });
@@ -46,11 +45,12 @@
     fillFolders();
   }
 
-  function downloadSelected({ download, prefix }) {
-    const address = new URL(download, location.href);
-    for (const path of [...checked("folder"), ...checked("key")]) address.searchParams.append("name", path.slice(decodeURIComponent(prefix).length));
-    if (address.href.length <= URL_LENGTH_MAX) location.assign(address);
-    else Rucket.toast("These names are too long for one download. Select fewer objects, or download the whole folder.");
+  // The names go into the body of a form, because a URL cannot hold 100 long names.
+  function downloadSelected() {
+    const form = document.getElementById("download-selected");
+    const start = decodeURIComponent(form.dataset.prefix).length;
+    form.elements.names.value = JSON.stringify([...checked("folder"), ...checked("key")].map((path) => path.slice(start)));
+    form.requestSubmit();
   }
 
   function openDialog(dialog, panel, action, { keys, folders }) {
@@ -63,8 +63,8 @@
     let [total, isCounted, hasStarted, isPreviewing, emptyToken] = [0, false, false, false, ""];
 
     dialog.querySelector("h2").textContent = `${verb} ${paths.length === 1 ? name : describe(keys.length, folders.length)}`;
-    for (const part of panel.querySelectorAll("[data-for]")) part.hidden = !part.dataset.for.includes(action);
-    find("[data-new-name]").hidden = paths.length > 1 || action === "delete";
+    for (const part of panel.querySelectorAll("[data-for]")) part.hidden = !part.dataset.for.split(" ").includes(action);
+    find("[data-new-name]").hidden = paths.length > 1 || action.endsWith("delete");
     fields.destination.value = parent;
     fields.new_name.value = name;
     // An input drops line breaks, so an unedited field stands for the original text.
@@ -77,7 +77,7 @@
 
     let job = createJob({
       ...common,
-      json: { action: "count", keys, folders },
+      json: { action: action === "undelete" ? "count-deleted" : "count", keys, folders },
       onStep(step) {
         total += step.object_count;
         emptyToken ||= step.empty_token ?? "";
@@ -89,21 +89,40 @@
       },
     });
 
-    function showStep(step, totals) {
+    const deletion = { action: "undo", keys, folders, markers: {} };
+
+    function showStep(step, totals, wasRepeated) {
       addNumbers(totals, step);
+      // The job has handled every counted object, so the objects of a lost response are done too.
+      if (wasRepeated && !step.next_token) totals.done_count = Math.max(totals.done_count, total - totals.failed_count - (totals.kept_count ?? 0));
       const { done_count: done, failed_count: failed, kept_count: kept } = totals;
       status.textContent = `${past} ${number(done)} of ${plural(total, "object")}.${kept ? ` Kept ${plural(kept, "newer object")}.` : ""}`;
       Object.assign(find("progress"), { hidden: !step.next_token, max: total || 1, value: done + failed });
       showFailures(panel, step.failures, failed, `could not be ${past.toLowerCase()}`);
       if (step.destination_url && action !== "rename") Object.assign(find("[data-done] a"), { href: step.destination_url, hidden: false });
-      const undo = find("[data-undo]");
-      if (!step.folder || !step.done_count || !panel.dataset.undoUrl || undo.dataset.last === step.folder) return;
-      const href = withQuery(panel.dataset.undoUrl, { prefix: step.folder, time: step.undo_time, "keep-new": true });
-      const link = Object.assign(document.createElement("a"), { href, textContent: `Undo the deletion of ${step.folder}` });
-      undo.appendChild(document.createElement("li")).append(link);
-      undo.dataset.last = step.folder;
-      undo.hidden = false;
+      if (step.deleted_until) Object.assign(deletion, { undo_time: step.undo_time, deleted_until: step.deleted_until });
+      Object.assign(deletion.markers, step.markers);
     }
+
+    find("[data-undo] button").onclick = () => {
+      const totals = {};
+      find("[data-undo]").hidden = true;
+      showFailures(panel, [], 0);
+      job = createJob({
+        ...common,
+        json: deletion,
+        onStep(step, wasRepeated) {
+          addNumbers(totals, step);
+          status.textContent = `Undeleted ${wasRepeated ? "at least " : ""}${plural(totals.done_count, "object")}. Later changes were kept.`;
+          showFailures(panel, step.failures, totals.failed_count, "could not be undeleted");
+        },
+        onState(state) {
+          find("[data-done]").hidden = state !== "done";
+          find(state === "done" ? "[data-done] button" : "[data-toggle]").focus();
+        },
+      });
+      job.run();
+    };
 
     // Finds the objects that would be refused or become public, and asks before anything changes.
     function preview(json) {
@@ -138,7 +157,8 @@
 
     form.onsubmit = (event) => {
       event.preventDefault();
-      isPreviewing = action !== "delete";
+      isPreviewing = !action.endsWith("delete");
+      Rucket.clearErrors(form);
       showFailures(panel, [], 0);
       (isPreviewing ? preview : start)({
         action,
@@ -158,10 +178,11 @@
       job = createJob({
         ...common,
         json,
-        onStep: (step) => showStep(step, totals),
+        onStep: (step, wasRepeated) => showStep(step, totals, wasRepeated),
         onState(state) {
           // If nothing succeeded, the user can correct the form.
-          form.hidden = state === "running" || state === "stopped" || totals.done_count > 0;
+          form.hidden = state === "running" || state === "stopped" || totals.done_count > 0 || job.mayHaveActed();
+          find("[data-undo]").hidden = action !== "delete" || !("canUndo" in panel.dataset) || state === "running" || !totals.done_count;
           if (!form.hidden) find("[data-toggle]").hidden = true;
           find("[data-done]").hidden = state !== "done" || !form.hidden;
           (form.hidden ? find(state === "done" ? "[data-done] button" : "[data-toggle]") : fields.start).focus();
@@ -179,10 +200,10 @@
       else if (hasStarted) location.assign(withQuery(panel.dataset.folderUrl, { prefix: parent }));
     };
     dialog.showModal();
-    const first = { rename: fields.new_name, delete: fields.typed }[action] ?? fields.destination;
+    const first = { rename: fields.new_name, delete: fields.typed, undelete: fields.start }[action] ?? fields.destination;
     first.focus();
     const dot = action === "rename" && keys.length ? first.value.lastIndexOf(".") : -1;
-    first.setSelectionRange(0, dot > 0 ? dot : first.value.length);
+    first.setSelectionRange?.(0, dot > 0 ? dot : first.value.length);
     if (action === "copy" || action === "move") suggestDestinations(panel, fields);
     job.run();
   }
@@ -195,7 +216,8 @@
       const panel = blank.cloneNode(true);
       dialog.querySelector("[data-selection]").replaceWith(panel);
       const one = (path) => (path ? [decodeURIComponent(path)] : []);
-      const items = key || folder ? { keys: one(key), folders: one(folder) } : { keys: checked("key"), folders: checked("folder") };
+      const [keys, folders] = (act === "undelete" ? ["deleted", "deleted_folder"] : ["key", "folder"]).map(checked);
+      const items = key || folder ? { keys: one(key), folders: one(folder) } : { keys, folders };
       openDialog(dialog, panel, act, items);
     });
   });

@@ -7,11 +7,12 @@ Rucket.steps = (() => {
   const plural = (count, noun, nouns = `${noun}s`) => `${number(count)} ${count === 1 ? noun : nouns}`;
 
   // Requests one step after another. The button `data-toggle` in `panel` stops and continues the
-  // job, and retries a failed step. `onStep` can return true to pause.
+  // job, and retries a failed step. `onStep` can return true to pause. Its second argument is true once
+  // a step has been repeated, because the counts then lack the work of the lost response.
   function createJob({ panel, errorBox, url, json, method = json ? "POST" : "GET", token, onStep, onState }) {
     const toggle = panel.querySelector("[data-toggle]");
     const labels = { running: "Stop", stopping: "Stopping", stopped: "Continue", failed: "Retry" };
-    let state;
+    let [state, isRetry, wasRepeated] = [undefined, false, false];
 
     function enter(next) {
       state = next;
@@ -27,21 +28,27 @@ Rucket.steps = (() => {
       enter("running");
       try {
         for (;;) {
-          const step = await Rucket.fetch(withQuery(url, { token }), { method, json });
-          const pauses = onStep(step);
+          const step = await Rucket.fetch(withQuery(url, { token, retry: isRetry }), { method, json });
+          wasRepeated ||= isRetry;
+          isRetry = false;
+          const pauses = onStep(step, wasRepeated);
           token = step.next_token;
           if (!token) return enter("done");
           if (pauses || state === "stopping") return enter("stopped");
         }
       } catch (error) {
+        isRetry = !error.status || error.status >= 500 || isRetry;
         errorBox.querySelector("[data-message]").textContent = error.message;
         enter("failed");
+        const field = error.field && panel.querySelector(`form:not([hidden]) [name="${error.field}"]`);
+        errorBox.hidden = Boolean(field);
+        if (field) Rucket.showFieldError(field, error.message);
       }
     }
 
     const stop = () => state === "running" && enter("stopping");
     toggle.onclick = () => (state === "stopped" || state === "failed" ? run() : stop());
-    return { run, stop, isBusy: () => state === "running" || state === "stopping" };
+    return { run, stop, mayHaveActed: () => isRetry, isBusy: () => state === "running" || state === "stopping" };
   }
 
   function addNumbers(totals, step) {

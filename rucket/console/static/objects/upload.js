@@ -21,6 +21,7 @@ Rucket.ready("#uploads", (panel) => {
   const queue = [];
   let [activeCount, scanCount, isRenderDue, isListingStale] = [0, 0, false, false];
   let generation = 0;
+  const needsSignIn = () => [...uploads].some(({ state, status }) => state === "failed" && status === 401);
 
   const CRC_TABLE = Int32Array.from({ length: 256 }, (_, value) => {
     for (let bit = 0; bit < 8; bit++) value = value & 1 ? 0xedb88320 ^ (value >>> 1) : value >>> 1;
@@ -89,7 +90,7 @@ Rucket.ready("#uploads", (panel) => {
   }
 
   function messageOf(status, response) {
-    if (status === 401) return "Your session has ended. Sign in again, and repeat the upload.";
+    if (status === 401) return "Your session has ended. Sign in again in another tab, and then retry here.";
     if (response?.error) return response.error.message;
     if (status === 413) return "A proxy refused the request as too large. Raise its body size limit (client_max_body_size in nginx).";
     return status ? `The request failed with status ${status}.` : "The connection was interrupted.";
@@ -100,6 +101,7 @@ Rucket.ready("#uploads", (panel) => {
       try {
         return await attempt();
       } catch (error) {
+        if (error.code === "InvalidCsrfToken" && (await Rucket.refreshToken())) continue;
         const isTransient = [0, 408, 429].includes(error.status) || error.status >= 500 || error.code === "RequestTimeout";
         if (!isTransient || upload.controller.signal.aborted) throw error;
         upload.wasInterrupted = true;
@@ -177,6 +179,7 @@ Rucket.ready("#uploads", (panel) => {
       const exists = error.code === "PreconditionFailed";
       const isFolder = upload.path.endsWith("/");
       upload.state = exists ? (isFolder ? "done" : "exists") : "failed";
+      upload.status = error.status;
       upload.message = exists ? conflictMessage(upload) : error.message;
       if (error.code === "NoSuchUpload") Object.assign(upload, { id: null, sentBytes: 0 });
     }
@@ -191,7 +194,8 @@ Rucket.ready("#uploads", (panel) => {
       if (uploads.has(upload)) run(upload);
     }
     scheduleRender();
-    if (isListingStale && !activeCount && !scanCount && document.getElementById("listing")) {
+    // Without a session, the refresh would leave this page and discard the failed uploads.
+    if (isListingStale && !activeCount && !scanCount && !needsSignIn() && document.getElementById("listing")) {
       isListingStale = false;
       htmx.ajax("get", location.href, { target: "#listing", select: "#listing", swap: "outerHTML" });
     }
@@ -271,6 +275,7 @@ Rucket.ready("#uploads", (panel) => {
     const problems = counts.failed + counts.exists;
     panel.hidden = !uploads.size;
     find("[data-busy-hint]").hidden = !isBusy;
+    find("[data-sign-in]").hidden = !needsSignIn();
     setText(find("h2"), isBusy ? "Uploading" : problems ? `${plural(problems)} not uploaded` : "Upload complete");
     setText(find("[data-summary]"), `${counts.done.toLocaleString("en-US")} of ${plural(uploads.size)}, ${Rucket.bytes(sent)} of ${Rucket.bytes(total)}`);
     setText(find("[data-all=cancel]"), isBusy ? "Cancel all" : "Close");
@@ -322,6 +327,7 @@ Rucket.ready("#uploads", (panel) => {
   for (const input of document.querySelectorAll("input[type=file]")) {
     input.addEventListener("change", () => {
       for (const file of input.files) add(file, file.webkitRelativePath || file.name);
+      find("[data-folder-hint]").hidden &&= !input.webkitdirectory;
       input.value = "";
     });
   }

@@ -108,8 +108,9 @@ def test_a_run_that_leaves_the_contents_out_removes_nothing(project):
 @pytest.mark.slow
 def test_retained_contents_leave_the_stack_and_stay_on_the_servers(project):
     _set_option(project, "retain_on_delete=True")
-    root, ann = _deploy(project)
+    root, ann = _deploy(project, data="delete")
 
+    assert "have `retain_on_delete`" in project.run("down", "--yes", expect=1).err
     assert "Bucket photos in region eu stays on the servers" in project.run("up").err
     _set_option(project, "")
     project.run("up")

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.identity import qualified_stack
 from rucket_platform.components.kubernetes_locations import chart_secret
 from rucket_platform.provider.plan.declarations import declared_entries
 from rucket_platform.provider.plan.ledger import encode_entry
@@ -43,7 +44,8 @@ def create_removals(
         region_name: {user: _key_ids(keys) for user, keys in region.access_keys.items()}
         for region_name, region in regions.items()
     }
-    return Removals(f"{name}-removals", RemovalsArgs(connections, key_ids), opts)
+    args = RemovalsArgs(connections, key_ids, qualified_stack(), topology.data.value)
+    return Removals(f"{name}-removals", args, opts)
 
 
 def _key_ids(keys: pulumi.Output[list[dict[str, str]]]) -> pulumi.Output[list[str]]:

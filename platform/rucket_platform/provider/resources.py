@@ -234,6 +234,8 @@ class RemovalsArgs:
 
     connections: Mapping[str, Any]
     key_ids: Mapping[str, Any]
+    stack: str
+    data: str
 
 
 class Removals(_Resource[RemovalsArgs]):

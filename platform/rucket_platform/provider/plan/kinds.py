@@ -5,10 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.connection import Connection
-from rucket_platform.provider.erasure import missing_consent
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.engine import stack_state
+from rucket_platform.provider.erasure import may_erase, missing_consent
 from rucket_platform.provider.guards.change_check import RecordKind
+from rucket_platform.provider.plan.protection import retained_without_nodes
 from rucket_platform.provider.properties import is_unknown
-from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.resource_kind import Effect, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -58,17 +61,17 @@ class ChangeCheckKind(_PlanKind):
 
 
 class RemovalsKind(_PlanKind):
-    """`rucket:platform:Removals`: follows all contents. Both inputs are maps by region."""
+    """`rucket:platform:Removals`: follows all contents, and precedes them in a destroy."""
 
     token = "rucket:platform:Removals"
-    inputs: Mapping[str, bool] = dict.fromkeys(("connections", "key_ids"), False)
+    inputs: Mapping[str, bool] = dict.fromkeys(("connections", "key_ids", "stack", "data"), False)
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update the resource if there is anything to remove or to record."""
-        del state
         key_ids = inputs.get("key_ids", {})
         has_work = is_unknown(key_ids) or self._planner.has_work(key_ids)
-        return {"key_ids": Effect.UPDATE} if has_work else {}
+        keys = [*changed(("stack", "data"), state, inputs), *["key_ids"] * has_work]
+        return dict.fromkeys(keys, Effect.UPDATE)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Carry out the plan."""
@@ -76,3 +79,17 @@ class RemovalsKind(_PlanKind):
         regions = {name: Connection(**it) for name, it in inputs.get("connections", {}).items()}
         self._planner.finish(regions, inputs.get("key_ids", {}))
         return dict(inputs)
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Refuse to erase the nodes under retained contents, which the engine drops unasked."""
+        del resource_id
+        # The provider has already changed `data` to `keep` if the operator has not consented.
+        if self._planner.is_checked or not may_erase(state):
+            return
+        if regions := retained_without_nodes(stack_state.read_resources(state["stack"])):
+            raise ResourceRefused(
+                f"The contents of region {', '.join(regions)} have `retain_on_delete`, but this "
+                "run would erase them along with the nodes' data. No data was erased. To keep the "
+                "data, repeat the command without your consent. To erase the data, first finish an "
+                "`up` without the option."
+            )

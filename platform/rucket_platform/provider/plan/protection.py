@@ -53,6 +53,17 @@ def resource_guards(resources: Iterable[Resource]) -> Guards:
     return guards
 
 
+def retained_without_nodes(resources: Iterable[Resource]) -> list[str]:
+    """Return the regions whose `Contents` is retained, although a destroy deletes their nodes."""
+    retained = [each for each in resources if each.get(Guard.RETAIN)]
+    urns = {each["urn"] for each in retained}
+    return [
+        each["urn"].rpartition("::")[2]
+        for each in retained
+        if each["type"] == CONTENTS and each.get("parent") not in urns
+    ]
+
+
 def regions_with_contents(resources: Iterable[Resource]) -> set[str]:
     """Return the regions whose `Contents` is in the state."""
     return {each["urn"].rpartition("::")[2] for each in resources if each["type"] == CONTENTS}

@@ -1,13 +1,14 @@
 """Data is erased only if the state permits it, and the operator consents in that run."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
 from pulumi.provider.experimental.provider import CheckRequest, DeleteRequest
 
 from rucket_platform.errors import ResourceRefused, StackError, SubstrateError
-from rucket_platform.provider.engine import operation
+from rucket_platform.provider.engine import operation, stack_state
 from rucket_platform.provider.erasure import CONSENT, erased_data, permitted_state
 from rucket_platform.provider.properties import to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
@@ -170,6 +171,28 @@ async def test_a_destroy_erases_a_node_only_with_consent(tmp_path, monkeypatch, 
     await RucketProvider(substrate).delete(request)
 
     assert [deletes_data for _, deletes_data in substrate.removed] == [is_erased]
+
+
+@pytest.mark.parametrize(
+    ("consent", "retained", "is_refused"),
+    [
+        ("yes", ["Contents"], True),
+        ("yes", ["Contents", "Region"], False),
+        ("", ["Contents"], False),
+    ],
+)
+async def test_a_destroy_erases_no_node_under_retained_contents(
+    monkeypatch, consent, retained, is_refused
+):
+    monkeypatch.setenv(CONSENT, consent)
+    shared = {"parent": "Region::eu", "retainOnDelete": True}
+    found = [{"urn": f"{it}::eu", "type": f"rucket:platform:{it}", **shared} for it in retained]
+    monkeypatch.setattr(stack_state, "read_resources", lambda _: found)
+    state = to_engine({"stack": "organization/rucket/test", "data": "delete"}, frozenset())
+    request = DeleteRequest(urn("rucket:platform:Removals"), "record", state, 0)
+
+    with pytest.raises(ResourceRefused, match="region eu have") if is_refused else nullcontext():
+        await RucketProvider(FakeSubstrate()).delete(request)
 
 
 async def test_a_run_that_checks_a_resource_is_no_destroy(monkeypatch):

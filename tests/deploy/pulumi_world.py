@@ -117,7 +117,9 @@ class PulumiWorld:
         return found["Body"].read() == key.encode()
 
     def keys(self, region, user):
-        return self._outputs[region]["users"][user]["access_keys"]
+        found = self._outputs[region]["users"][user]
+        # The tools of 0.7.0 and earlier print only the list of keys.
+        return found if isinstance(found, list) else found["access_keys"]
 
     def add_key(self, region, user):
         found = self._outputs[region]

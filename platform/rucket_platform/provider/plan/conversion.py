@@ -94,7 +94,10 @@ class Conversion:
         return {"items": states, "applied": {it: self.inputs[region][it] for it in states}}
 
     def completed(self, ledger: Ledger) -> Ledger:
-        """Add the settings and the keys of copies, which releases without a ledger did not list."""
+        """Add what the layouts of releases without a ledger did not list.
+
+        They had no settings, no keys of copies, and identities only if the region replicated.
+        """
         result = {}
         for region, part in ledger.items():
             entries = combined(part.entries)
@@ -107,8 +110,16 @@ class Conversion:
                     names = inputs.keys() & {*BUCKET_SETTINGS, *ROUTING_SETTINGS}
                     settings = sorted({*entry.settings, *names} - {"versioning", "home"})
                     entries[entry.thing] = replace(entry, settings=tuple(settings))
+                elif item is not Item.BUCKET and (thing := thing_of(title)) is not None:
+                    entry = Entry(thing[0], name, origins=(region,))
+                    entries.setdefault(thing, replace(entry, key_ids=self._key_ids(region, title)))
             result[region] = replace(part, entries=tuple(entries.values()))
         return result
+
+    def _key_ids(self, region: str, title: str) -> tuple[str, ...]:
+        item, name = split_title(title)
+        state = self.states[region].get(Item.KEYS.named(name) if item is Item.ACCOUNT else title)
+        return tuple(key["access_key_id"] for key in (state or {}).get("access_keys", ()))
 
 
 def read_conversion(stack: str, *, ignores_retention: bool) -> Conversion:

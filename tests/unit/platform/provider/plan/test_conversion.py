@@ -67,3 +67,21 @@ def test_the_first_ledger_learns_the_settings_and_the_keys_of_copies():
         Entry(Kind.COPY_KEY, "a/us/eu"),
     )
     assert list(conversion.state_of(ROUTING, "eu")["items"]) == ["replication and routing of a"]
+
+
+def test_the_first_ledger_learns_the_identities_of_a_region_that_does_not_replicate():
+    conversion = convert(
+        [
+            _REGION,
+            _resource("User", {"user": "ann"}),
+            _resource("UserKeys", {"user": "ann", "access_keys": [{"access_key_id": "A"}]}),
+            _resource("IamUser", {"user": "app", "access_keys": [{"access_key_id": "B"}]}),
+            _resource("IamRole", {"role": "ci"}),
+        ]
+    )
+
+    assert conversion.completed({"eu": RegionLedger(1)})["eu"].entries == (
+        Entry(Kind.ACCOUNT, "ann", ("eu",), key_ids=("A",)),
+        Entry(Kind.USER, "app", ("eu",), key_ids=("B",)),
+        Entry(Kind.ROLE, "ci", ("eu",)),
+    )

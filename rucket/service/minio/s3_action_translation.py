@@ -7,6 +7,7 @@ decisions of a real MinIO server.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from rucket.policy.actions import ACTIONS
@@ -14,6 +15,9 @@ from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+_CACHED_MAX: Final = 256
+"""Policies differ in their resources, but repeat a few lists of actions."""
 
 
 def _table(**rows: str) -> dict[str, frozenset[str]]:
@@ -62,6 +66,8 @@ _GUARDED_BY: Final = _table(
 such an action only if it also grants the comparable action.
 """
 
+_GUARDED_NAMES: Final = {action.lower(): action for action in _GUARDED_BY}
+
 _ALSO_DENIED_BY: Final = (
     _GRANTED_BY
     | _GUARDED_BY
@@ -79,8 +85,12 @@ OBJECT_ACL_ACTIONS: Final = OBJECT_ACL_WRITES | OBJECT_ACL_READS
 
 def matched_by(texts: Iterable[str]) -> frozenset[str]:
     """Returns the bucket and object actions that match any of the patterns."""
-    patterns = [Pattern(text, has_variables=False, ignores_case=True) for text in set(texts)]
-    return frozenset(each for each in ACTIONS if any(p.matches(each) for p in patterns))
+    return frozenset[str]().union(*map(_matched_by, texts))
+
+
+@lru_cache(maxsize=_CACHED_MAX)
+def _matched_by(text: str) -> frozenset[str]:
+    return frozenset(filter(Pattern(text, has_variables=False, ignores_case=True).matches, ACTIONS))
 
 
 def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
@@ -92,12 +102,21 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
             therefore does not grant the actions on object ACLs.
     """
     texts = list(texts)
-    matched, named = matched_by(texts), {text.lower() for text in texts}
+    named = frozenset(
+        _GUARDED_NAMES[name] for each in texts if (name := each.lower()) in _GUARDED_NAMES
+    )
+    return _granted_by(matched_by(texts), named, covers_buckets=covers_buckets)
+
+
+@lru_cache(maxsize=_CACHED_MAX)
+def _granted_by(
+    matched: frozenset[str], named: frozenset[str], *, covers_buckets: bool
+) -> frozenset[str]:
 
     def is_granted(action: str) -> bool:
         if action not in _GUARDED_BY:
             return not matched.isdisjoint(_GRANTED_BY.get(action, (action,)))
-        if action.lower() in named:
+        if action in named:
             return True
         is_in_scope = covers_buckets or action not in OBJECT_ACL_ACTIONS
         return is_in_scope and action in matched and _GUARDED_BY[action] <= matched

@@ -172,15 +172,14 @@ def _user_mapping(call: AdminCall, name: str) -> object:
 
 async def _policy_mapping(call: AdminCall, name: str, arn: str) -> object:
     mapping: dict[str, object] = {"policy": name}
-    for title in ("User", "Group"):
-        holders = await call.iam_list(
-            "ListEntitiesForPolicy",
-            f"Policy{title}s",
-            PolicyArn=arn,
-            EntityFilter=title,
-            PolicyUsageFilter="PermissionsPolicy",
-        )
-        mapping[f"{title.lower()}s"] = sorted(each[f"{title}Name"] for each in holders) or None
+    holders = await call.iam_list(
+        "ListEntitiesForPolicy",
+        "PolicyUsers PolicyGroups",
+        PolicyArn=arn,
+        PolicyUsageFilter="PermissionsPolicy",
+    )
+    for key, name_key in (("users", "UserName"), ("groups", "GroupName")):
+        mapping[key] = sorted(each[name_key] for each in holders if name_key in each) or None
     await call.context.tasks.sleep(0)
     return mapping
 

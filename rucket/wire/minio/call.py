@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 LIST_ITEMS_MAX = 50_000
 """The maximum number of items in a listing. MinIO's API has no pagination."""
 
+ITEMS_PER_SLICE = 50
+"""The number of items after which a listing lets other requests run."""
+
 
 class Route(NamedTuple):
     """A MinIO admin API operation.
@@ -95,13 +98,17 @@ class AdminCall:
         """Authorizes and runs an IAM operation, and returns its result."""
         return await iam.run(self.as_iam(action, **parameters))
 
-    async def iam_list(self, action: str, element: str, **parameters: str) -> list[Any]:
-        """Runs a paginated IAM operation, and returns the items of `element` from all pages."""
+    async def iam_list(self, action: str, elements: str, **parameters: str) -> list[Any]:
+        """Runs a paginated IAM operation, and returns the items from all pages.
+
+        Args:
+            elements: The names of the lists in a page, separated by spaces.
+        """
         items: list[Any] = []
         marker = ""
         while True:
             page = await self.iam(action, **parameters, MaxItems=str(LIMIT_MAX), Marker=marker)
-            items += page[element]
+            items += (item for element in elements.split() for item in page[element])
             if len(items) > LIST_ITEMS_MAX:
                 raise InvalidArgument(
                     f"The result has more than {LIST_ITEMS_MAX} items. Use the IAM action "

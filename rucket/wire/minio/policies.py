@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import batched
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -19,7 +20,7 @@ from rucket.state.iam.kinds import DEFAULT_VERSION, RecordType
 from rucket.state.iam.quotas import VERSIONS_MAX
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
 from rucket.wire.iam.declared import check_deletion
-from rucket.wire.minio.call import Route
+from rucket.wire.minio.call import ITEMS_PER_SLICE, Route
 from rucket.wire.minio.errors import MinioError
 
 if TYPE_CHECKING:
@@ -131,14 +132,13 @@ async def _remove(call: AdminCall) -> None:
     await call.iam("DeletePolicy", PolicyArn=policy.arn)
 
 
-async def _document(call: AdminCall, policy: Subject) -> msgspec.Raw:
-    document = call.context.index.read(lambda snapshot: document_of(snapshot, policy.id))
-    return msgspec.Raw(await to_minio_policy(call, document or b"{}"))
+def _stored(call: AdminCall, policy: Subject) -> bytes:
+    return call.context.index.read(lambda snapshot: document_of(snapshot, policy.id)) or b"{}"
 
 
 async def _info(call: AdminCall) -> object:
     policy = call.subject(_POLICY, _name(call), "GetPolicyVersion")
-    document = await _document(call, policy)
+    document = msgspec.Raw(await to_minio_policy(call, _stored(call, policy)))
     if call.request.query.get("v") != "2":
         return document
     policy_info: dict[str, object] = {"PolicyName": policy.name, "Policy": document}
@@ -150,12 +150,21 @@ async def _info(call: AdminCall) -> object:
 
 async def _list(call: AdminCall) -> object:
     documents: dict[str, object] = {}
-    for entry in await call.iam_list("ListPolicies", "Policies"):
-        if (policy := call.find(_POLICY, entry["PolicyName"])) is not None:
-            may_read = call.is_allowed("GetPolicyVersion", policy)
-            documents[policy.name] = await _document(call, policy) if may_read else {}
-        await call.context.tasks.sleep(0)
+    entries = await call.iam_list("ListPolicies", "Policies")
+    for batch in batched(entries, ITEMS_PER_SLICE, strict=False):
+        found = (call.find(_POLICY, entry["PolicyName"]) for entry in batch)
+        stored = {
+            policy.name: _stored(call, policy)
+            if call.is_allowed("GetPolicyVersion", policy)
+            else b"{}"
+            for policy in filter(None, found)
+        }
+        documents |= await call.context.tasks.run_blocking(_originals, stored)
     return documents
+
+
+def _originals(stored: dict[str, bytes]) -> dict[str, msgspec.Raw]:
+    return {name: msgspec.Raw(original_of(document)) for name, document in stored.items()}
 
 
 ROUTES: Final = {

@@ -26,7 +26,7 @@ from rucket.wire.iam.groups import groups_of
 from rucket.wire.iam.permissions import attached_policies_of, detach_policies, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY, subject_of_user
-from rucket.wire.minio.call import Route, parse_enabled_status
+from rucket.wire.minio.call import ITEMS_PER_SLICE, Route, parse_enabled_status
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from rucket.wire.minio.call import AdminCall
 
 _REMOVAL_RETRIES: Final = 2
-_USERS_PER_SLICE: Final = 100
 
 
 class _NewUser(msgspec.Struct, rename="camel"):
@@ -215,7 +214,7 @@ async def _list(call: AdminCall) -> object:
     for count, entry in enumerate(await call.iam_list("ListUsers", "Users"), start=1):
         if (user := call.find(USER, entry["UserName"])) is not None:
             users_by_name[user.name] = _describe(call, user)
-        if count % _USERS_PER_SLICE == 0:
+        if count % ITEMS_PER_SLICE == 0:
             await call.context.tasks.sleep(0)
     return users_by_name
 

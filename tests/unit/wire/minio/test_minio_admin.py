@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import cProfile
 import json
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any
@@ -485,3 +486,24 @@ def test_an_owner_cannot_enable_a_service_account_that_root_disabled(store: Stor
 
     assert _call(store.root, update, {"newStatus": "off"}) == "ok"
     assert _call(ada, update, {"newStatus": "on"}) == "AccessDenied"
+
+
+@pytest.mark.parametrize(
+    "route", ["list-users", "list-canned-policies", "idp/builtin/policy-entities"]
+)
+def test_a_listing_costs_a_small_and_constant_number_of_calls_for_each_item(store, route):
+    def call_count(numbers):
+        for number in numbers:
+            name, resource = f"item{number}", f"arn:aws:s3:::b{number}/*"
+            document = policy({"Action": ["s3:GetObject", "s3:ListBucket"], "Resource": resource})
+            assert _call(store.root, f"PUT add-canned-policy?name={name}", document) == "ok"
+            store.user(name)
+            arn = f"arn:aws:iam::{store.account}:policy/{name}"
+            store.root.do("AttachUserPolicy", UserName=name, PolicyArn=arn)
+        with cProfile.Profile() as profile:
+            assert f"item{numbers[-1]}" in str(_call(store.root, f"GET {route}"))
+        return sum(each.callcount for each in profile.getstats())
+
+    small, large = call_count(range(15)), call_count(range(15, 150))
+
+    assert large < min(11 * small, 150 * 2000)

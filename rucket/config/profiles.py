@@ -16,6 +16,7 @@ MINIO_PROFILE: Final[dict[str, dict[str, object]]] = {
         "idempotent_aborts": True,
         "ignore_acls": True,
         "max_session_s": SESSION_S_MAX,
+        "minio_documents": True,
         "minio_tagging_status": True,
         "placeholder_roles": True,
         "require_lock_checksums": False,

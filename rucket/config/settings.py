@@ -266,6 +266,8 @@ class ServerSettings(Section):
             if the upload has already ended, as MinIO does.
         minio_tagging_status: respond to ``PutBucketTagging`` with 200 instead of 204, which
             MinIO's JavaScript SDK requires.
+        minio_documents: accept bucket policies, lifecycle rules and other bucket settings in
+            MinIO's dialect, and give them MinIO's meaning.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
@@ -306,6 +308,7 @@ class ServerSettings(Section):
     require_lock_checksums: bool = DEFAULT_API_BEHAVIOR.require_lock_checksums
     idempotent_aborts: bool = DEFAULT_API_BEHAVIOR.idempotent_aborts
     minio_tagging_status: bool = DEFAULT_API_BEHAVIOR.minio_tagging_status
+    minio_documents: bool = DEFAULT_API_BEHAVIOR.minio_documents
     tls_cert: Path | None = None
     tls_key: Path | None = None
     cache_percent: int = Field(default=100, ge=1, le=100)

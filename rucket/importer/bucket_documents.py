@@ -1,6 +1,7 @@
-"""Converts the XML settings of a MinIO bucket to documents that S3 accepts.
+"""Removes the features that Rucket lacks from the XML settings of a MinIO bucket.
 
-Each function removes MinIO's extensions from a parsed document and describes them in `notes`. It
+The S3 API refuses these features, whereas the import reports them. Each function takes a document
+that `rucket.wire.xml.minio_documents` has normalized, and describes its changes in `notes`. It
 returns False if nothing remains to be imported.
 """
 
@@ -18,7 +19,7 @@ from rucket.wire.xml.configurations import read_configuration
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_TARGET_TYPES: Final = ("webhook", "kafka", "amqp")
+_TARGET_TYPES: Final = ("webhook", "kafka", "amqp", "nats", "redis", "mqtt")
 _LIFECYCLE_EXTENSIONS: Final = {
     "Transition": "Rucket has no remote tiers, so the objects stay in their storage class",
     "NoncurrentVersionTransition": "Rucket has no remote tiers, so old versions are not moved",
@@ -79,14 +80,7 @@ def _convert_rule(rule: Element, notes: list[str]) -> bool:
         for container in rule.findall(parent or "."):
             for element in container.findall(tag):
                 container.remove(element)
-                if element.text != "false":
-                    notes.append(f"{name}: {tag} was left out; {consequence}.")
-    for expiration in rule.findall("Expiration"):
-        if len(expiration) > 1:
-            for unused in expiration.findall("ExpiredObjectDeleteMarker[.='false']"):
-                expiration.remove(unused)
-    if rule.find("Filter") is None and rule.find("Prefix") is None:
-        rule.append(Element("Filter"))
+                notes.append(f"{name}: {tag} was left out; {consequence}.")
     try:
         parsed = read_configuration(serialize(rule), "Rule", LifecycleRule)
         check_lifecycle_rule(lambda _: False, parsed)
@@ -110,8 +104,6 @@ def _convert_notifications(root: Element, notes: list[str]) -> bool:
             if not is_delivered(event.text or ""):
                 notes.append(f"Rucket does not send {event.text} events to {target}.")
                 rule.remove(event)
-        for empty in [each for each in rule.findall("Id") if not each.text]:
-            rule.remove(empty)
         for queue in rule.findall("Queue"):  # Rucket ignores the region and does not list it.
             queue.text = ":".join(["arn:minio:sqs:", *target.split(":")[-2:]])
         if rule.find("Event") is None:

@@ -6,17 +6,24 @@ Each setting is imported only if the bucket does not have that setting yet.
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rucket.importer.archives import Quota
 from rucket.importer.bucket_documents import CONVERSIONS, canonical, serialize
 from rucket.importer.destination import RefusedError, parse_xml
-from rucket.importer.policies import are_equal, encode, translate_bucket_policy
 from rucket.importer.report import NotImportedError, Status, conflict
 from rucket.model.encoding.decoders import json_decoder
+from rucket.model.errors import S3Error
 from rucket.model.names import check_bucket_name
 from rucket.policy.bucket_policy import read_policy
+from rucket.service.minio.bucket_policy_translation import (
+    have_same_statements,
+    translate_bucket_policy,
+)
+from rucket.service.minio.policy_comparison import encode
+from rucket.wire.xml.minio_documents import normalize_document
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
@@ -154,6 +161,8 @@ class BucketImport:
         for file, (setting, convert) in CONVERSIONS.items():
             if file in files:
                 root = parse_xml(files[file])
+                with suppress(S3Error):  # The server then refuses the document too.
+                    root = parse_xml(normalize_document(files[file], root.tag))
                 notes: list[str] = []
                 is_needed = convert(root, notes)
                 if is_needed or notes:
@@ -169,7 +178,7 @@ class BucketImport:
                 self._import_quota(item, quota)
         if "policy.json" in files:
             with self._report.item("bucket policy", bucket) as item:
-                self._import_policy(item, json.loads(files["policy.json"]))
+                self._import_policy(item, files["policy.json"])
         for file in sorted(files.keys() - {*CONVERSIONS, "quota.json", "policy.json"}):
             if files[file].strip() not in _EMPTY_TARGETS:
                 reason = _NO_EQUIVALENT.get(file, "Rucket does not recognize this bucket setting.")
@@ -221,9 +230,10 @@ class BucketImport:
         else:
             raise conflict(f"a limit of {existing} bytes")
 
-    def _import_policy(self, item: Item, original: dict[str, Any]) -> None:
-        policy = translate_bucket_policy(original, item.name, item.notes)
-        if policy is None:
+    def _import_policy(self, item: Item, original: bytes) -> None:
+        policy, notes, losses = translate_bucket_policy(original, item.name, is_exported=True)
+        item.notes += [*losses, *notes]
+        if not policy:
             raise NotImportedError(
                 Status.SKIPPED,
                 "No Allow statements remain after translating the MinIO policy for Rucket.",
@@ -231,10 +241,10 @@ class BucketImport:
         found = self._destination.find(f"/{item.name}", policy="")
         if found is None:
             self._check_guard(item.name, "policy")
-            if read_policy(encode(policy)).is_public:
+            if read_policy(policy).is_public:
                 self._allow_public_policy(item)
-            self._destination.write("PUT", f"/{item.name}", encode(policy), None, policy="")
-        elif are_equal(json.loads(found), policy):
+            self._destination.write("PUT", f"/{item.name}", policy, None, policy="")
+        elif any(have_same_statements(found, each) for each in (policy, original)):
             item.status = Status.UNCHANGED
         else:
             raise conflict("different statements")

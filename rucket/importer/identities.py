@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from rucket.importer.losses import lost_permissions
-from rucket.importer.policies import are_equal, encode, is_built_in, translate_identity_policy
+from rucket.importer.policies import is_built_in, translate_identity_policy
 from rucket.importer.report import NotImportedError, Status, conflict
 from rucket.importer.service_accounts import check_importable, import_service_account
 from rucket.service.identity.iam_validation import LONG_NAME, validate_parameter
+from rucket.service.minio.policy_comparison import are_equal, encode
 from rucket.service.minio.users import check_user
 from rucket.state.iam.quotas import (
     ATTACHED_POLICIES_MAX,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.importer.policies import as_list
 from rucket.policy.wildcards import Pattern
+from rucket.service.minio.policy_comparison import as_list
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

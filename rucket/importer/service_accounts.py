@@ -8,10 +8,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.importer.losses import lost_permissions
-from rucket.importer.policies import are_equal, encode, translate_identity_policy
+from rucket.importer.policies import translate_identity_policy
 from rucket.importer.report import NotImportedError, Status, conflict
 from rucket.service.identity.service_keys import POLICY_SIZE_BYTES_MAX
 from rucket.service.identity.user_administration import check_field
+from rucket.service.minio.policy_comparison import are_equal, encode
 from rucket.service.minio.policy_translation import is_empty_policy
 
 if TYPE_CHECKING:

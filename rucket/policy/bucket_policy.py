@@ -338,7 +338,7 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
         MalformedPolicy: The document is invalid.
     """
     try:
-        policy = json.loads(document.decode("utf-8-sig"), object_pairs_hook=_reject_duplicate_keys)
+        policy = json.loads(document.decode("utf-8-sig"), object_pairs_hook=reject_duplicate_keys)
     except (ValueError, RecursionError) as error:
         message = f"Policies must be valid JSON and the first byte must be '{{' ({error})"
         raise MalformedPolicy(message) from error
@@ -446,7 +446,8 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
     return policy
 
 
-def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Builds a JSON object, and raises ValueError if a key is repeated."""
     found = dict(pairs)
     if len(found) < len(pairs):
         raise ValueError("a JSON key appears twice")

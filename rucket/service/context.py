@@ -97,6 +97,7 @@ class ApiBehavior:
     require_lock_checksums: bool = True
     idempotent_aborts: bool = False
     minio_tagging_status: bool = False
+    minio_documents: bool = False
 
     @property
     def protects_new_buckets(self) -> bool:

@@ -42,7 +42,10 @@ _FILTER_SIZE_BYTES_MAX: Final = 1024
 _IMPOSSIBLE_EVENTS: Final = frozenset(
     """
     s3:IntelligentTiering s3:ObjectAnnotation:* s3:ObjectAnnotation:Delete s3:ObjectAnnotation:Put
-    s3:ReducedRedundancyLostObject
+    s3:ReducedRedundancyLostObject s3:LifecycleDelMarkerExpiration:Delete
+    s3:ObjectRemoved:DeleteAllVersions s3:ObjectRemoved:NoOP s3:ObjectTransition:*
+    s3:ObjectTransition:Complete s3:ObjectTransition:Failed s3:Scanner:BigPrefix
+    s3:Scanner:LargeVersions s3:Scanner:ManyVersions
     """.split()
 )
 """Events that never occur in Rucket. Rules may subscribe to them, since nothing is missed."""
@@ -58,6 +61,7 @@ _UNREPORTED_EVENTS: Final = frozenset(
     s3:LifecycleTransition s3:ObjectRestore:Completed s3:ObjectRestore:Delete s3:Replication:*
     s3:Replication:OperationFailedReplication s3:Replication:OperationMissedThreshold
     s3:Replication:OperationNotTracked s3:Replication:OperationReplicatedAfterThreshold
+    s3:Replication:OperationCompletedReplication
     s3:ObjectRetention:Put s3:MultipartUpload:* s3:MultipartUpload:Aborted
     s3:MultipartUpload:PartCopied s3:MultipartUpload:PartUploaded
     """.split()
@@ -96,9 +100,9 @@ def check_rules(
                 "with overlapping prefixes, overlapping suffixes, or overlapping combinations of "
                 "prefixes and suffixes for the same event types."
             )
-        # MinIO can send the same event to several targets, but S3 cannot.
+        # MinIO allows overlapping rules, and sends an event once to each of their targets.
         is_minio = is_minio_arn(first_arn) and is_minio_arn(second_arn)
-        if (first.target == second.target or not is_minio) and _overlap(first, second):
+        if not is_minio and _overlap(first, second):
             raise InvalidArgument(
                 "Configuration is ambiguously defined. Cannot have overlapping suffixes in two "
                 "rules if the prefixes are overlapping for the same event type."
@@ -123,8 +127,7 @@ def check_listener(names: Sequence[str], prefix: str, suffix: str) -> Notificati
                 ArgumentName="events",
                 ArgumentValue=name,
             )
-    # A bucket event is valid wherever the event for a new object is.
-    _check_events(["s3:ObjectCreated:*" if name in _BUCKET_EVENTS else name for name in events])
+    _check_events(_as_object_events(events))
     return NotificationRule("", "", events, prefix, suffix)
 
 
@@ -188,13 +191,19 @@ def _check_rule(
         raise InvalidArgument(
             f"The ID of a rule can have at most {_ID_LENGTH_MAX} characters.", ArgumentName="Id"
         )
-    _check_events(rule.event)
+    # MinIO accepts the events of buckets in a rule, but sends them only to listeners.
+    _check_events(_as_object_events(rule.event) if is_minio_arn(arn) else rule.event)
     filters = _check_filters(rule, is_url_encoded=not is_minio_arn(arn))
     target = resolve_target(arn, usable)
     events = tuple(dict.fromkeys(rule.event))
     return NotificationRule(
         rule.id, target.id, events, filters.get("prefix", ""), filters.get("suffix", "")
     )
+
+
+def _as_object_events(names: Sequence[str]) -> list[str]:
+    """A bucket event is valid wherever the event for a new object is."""
+    return ["s3:ObjectCreated:*" if name in _BUCKET_EVENTS else name for name in names]
 
 
 def _check_events(names: Sequence[str]) -> None:
@@ -243,8 +252,20 @@ def _check_filters(rule: RequestedRule, *, is_url_encoded: bool) -> dict[str, st
                 "representation",
                 ArgumentName="FilterRule.Value",
             )
-        found[name] = unquote_plus(each.value) if is_url_encoded else each.value
+        found[name] = unquote_plus(each.value) if is_url_encoded else _literal(name, each.value)
     return found
+
+
+def _literal(name: str, value: str) -> str:
+    """Removes the wildcard that MinIO allows after a prefix and before a suffix."""
+    literal = value.rstrip("*") if name == "prefix" else value.lstrip("*")
+    if "*" in literal:
+        raise OperationNotImplemented(
+            f"Rucket does not support the wildcard in the {name} {value}. Use one rule for each "
+            f"{name}, or filter the events in their consumer.",
+            ResourceType="FilterRule.Value",
+        )
+    return literal
 
 
 def _overlap(first: NotificationRule, second: NotificationRule) -> bool:

@@ -19,6 +19,7 @@ from rucket.policy.bucket_policy import (
     effect_of,
     element_or_negation,
     parse_string_list,
+    reject_duplicate_keys,
 )
 from rucket.policy.identity_policy import check_identity_policy
 from rucket.service.minio import admin_action_translation as admin
@@ -33,7 +34,10 @@ type Statement = dict[str, Any]
 DOCUMENT_SIZE_BYTES_MAX: Final = 20 * 1024
 """MinIO's size limit for a policy. It also bounds the time that a translation takes."""
 
-_VERSION: Final = "2012-10-17"
+VERSION: Final = "2012-10-17"
+NOTHING: Final[Statement] = {"Effect": "Allow", "Action": ["none:Nothing"], "Resource": ["*"]}
+"""A statement without an effect. It names a service that does not exist."""
+
 _IMPLIED_SID: Final = "ImpliedByMinio"
 _POLICY_ELEMENTS: Final = "Version Id Statement"
 _ELEMENTS: Final = "Sid Effect Principal Action NotAction Resource NotResource Condition"
@@ -70,11 +74,16 @@ def translate_policy(document: bytes, *, is_bucket_policy: bool = False) -> Tran
     statements = _statements_of(document)
     if not statements:
         raise MalformedPolicy("The policy has no statements. Add at least one statement.")
+    translation = _translate(statements, is_bucket_policy=is_bucket_policy)
+    check_identity_policy(translation.document)
+    return translation
+
+
+def _translate(statements: list[Statement], *, is_bucket_policy: bool) -> Translation:
     translator = _Translator(is_bucket_policy=is_bucket_policy)
     for number, statement in enumerate(statements, start=1):
         translator.add(number, statement)
     translated = _encode(translator.statements())
-    check_identity_policy(translated)
     return Translation(translated, tuple(translator.notes), tuple(translator.losses))
 
 
@@ -95,8 +104,9 @@ def original_of(document: bytes) -> bytes:
     """
     if _IMPLIED_SID.encode() in document:
         try:
-            original = _encode([each for each in _statements_of(document) if not _is_implied(each)])
-            if translate_policy(original).document == document:
+            statements = [each for each in _statements_of(document) if not is_implied(each)]
+            original = _encode(statements)  # The translation changes the statements in place.
+            if _translate(statements, is_bucket_policy=False).document == document:
                 return original
         except MalformedPolicy:
             pass
@@ -127,12 +137,11 @@ class _Translator:
         sids = (f"{_IMPLIED_SID}{n}" for n in range(1, len(added) + len(seen) + 1))
         unused = (sid for sid in sids if sid not in seen)
         statements = self._explicit + [{"Sid": next(unused), **each} for each in added]
-        # IAM has no empty policy. This statement names a service that does not exist.
-        return statements or [{"Effect": "Allow", "Action": ["none:Nothing"], "Resource": ["*"]}]
+        return statements or [NOTHING]  # IAM has no empty policy.
 
     def add(self, number: int, original: Statement) -> None:
         """Translates a statement."""
-        if _is_implied(original):
+        if is_implied(original):
             self._explicit.append(original)
             return
         self._number = number
@@ -311,16 +320,28 @@ def _buckets_of(resources: list[str], *, is_exact: bool) -> list[str]:
 
 
 def _statements_of(document: bytes) -> list[Statement]:
+    statements: list[Statement] = parse_policy(document)["Statement"]
+    return statements
+
+
+def parse_policy(document: bytes) -> dict[str, Any]:
+    """Parses a MinIO policy. The result has the usual element names, and a list of statements.
+
+    Raises:
+        MalformedPolicy: The document is invalid.
+    """
     if len(document) > DOCUMENT_SIZE_BYTES_MAX:
         raise MalformedPolicy(f"A policy must not exceed {DOCUMENT_SIZE_BYTES_MAX} bytes.")
     try:
-        policy = _elements(json.loads(document.decode("utf-8-sig")), _POLICY_ELEMENTS)
+        parsed = json.loads(document.decode("utf-8-sig"), object_pairs_hook=reject_duplicate_keys)
+        policy = _elements(parsed, _POLICY_ELEMENTS)
     except (ValueError, RecursionError) as error:
         raise MalformedPolicy(f"The policy is not valid JSON: {error}") from error
-    if policy.get("Version", "") not in ("", _VERSION):
-        raise MalformedPolicy(f"The version of the policy must be {_VERSION}.")
+    if policy.get("Version", "") not in ("", VERSION):
+        raise MalformedPolicy(f"The version of the policy must be {VERSION}.")
     found = policy.get("Statement", [])
-    return [_elements(each, _ELEMENTS) for each in (found if isinstance(found, list) else [found])]
+    statements = found if isinstance(found, list) else [found]
+    return policy | {"Statement": [_elements(each, _ELEMENTS) for each in statements]}
 
 
 def _elements(value: object, names: str) -> dict[str, Any]:
@@ -344,7 +365,8 @@ def _has_resource(statement: Statement) -> bool:
     return "Resource" in statement or "NotResource" in statement
 
 
-def _is_implied(statement: Statement) -> bool:
+def is_implied(statement: Statement) -> bool:
+    """Returns whether the translation has added a statement."""
     return str(statement.get("Sid")).startswith(_IMPLIED_SID)
 
 
@@ -357,5 +379,5 @@ def _unique(texts: Iterable[str]) -> list[str]:
 
 
 def _encode(statements: list[Statement]) -> bytes:
-    policy = {"Version": _VERSION, "Statement": statements}
+    policy = {"Version": VERSION, "Statement": statements}
     return json.dumps(policy, separators=(",", ":")).encode()

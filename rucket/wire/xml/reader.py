@@ -285,8 +285,10 @@ def _refuse(*_declaration: object) -> NoReturn:
     raise MalformedXML
 
 
-def parse_document(body: bytes, root_name: str, size_bytes_max: int) -> Element:
-    """Parses a document and returns its root element.
+def parse_document(
+    body: bytes, root_name: str, size_bytes_max: int, alias: str | None = None
+) -> Element:
+    """Parses a document and returns its root element, which may also have the name `alias`.
 
     Raises:
         MalformedXML: the document is invalid or has a different root.
@@ -300,8 +302,10 @@ def parse_document(body: bytes, root_name: str, size_bytes_max: int) -> Element:
         transcoded = _transcoded(body)
         if transcoded is None:
             raise MalformedXML from error
-        return parse_document(transcoded, root_name, _CHARACTER_SIZE_BYTES_MAX * size_bytes_max)
-    if root is None or root.name != root_name:
+        return parse_document(
+            transcoded, root_name, _CHARACTER_SIZE_BYTES_MAX * size_bytes_max, alias
+        )
+    if root is None or root.name not in (root_name, alias):
         raise MalformedXML
     return root
 

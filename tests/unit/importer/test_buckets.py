@@ -139,7 +139,9 @@ def test_a_lifecycle_rule_loses_unknown_actions_but_never_a_filter(server) -> No
     assert server.request("root", "GET", "/data?lifecycle").texts("Rule/ID") == ["tiered"]
 
 
-@pytest.mark.parametrize(("target", "status"), [("A:webhook", "failed"), ("A:mqtt", "skipped")])
+@pytest.mark.parametrize(
+    ("target", "status"), [("A:webhook", "failed"), ("A:mqtt", "failed"), ("A:nsq", "skipped")]
+)
 def test_a_missing_notification_target_is_named_in_a_dry_run(server, target, status) -> None:
     results = server.run_import({"data/notification.xml": _notification(target)}, is_dry_run=True)
 

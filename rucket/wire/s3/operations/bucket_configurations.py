@@ -22,9 +22,9 @@ from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import Operation, S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.requested_configuration import requested_configuration
 from rucket.wire.xml.configurations import (
     CONFIGURATION_SIZE_BYTES_MAX,
-    read_configuration,
     write_configuration,
 )
 from rucket.wire.xml.reader import parse_document
@@ -84,8 +84,7 @@ class BucketDocument[T: Configuration]:
         operation, so an empty document removes the configuration.
         """
         bucket_of(context, request, f"Put{self.operation}")
-        body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-        requested = read_configuration(body, self.root, self.kind)
+        requested = await requested_configuration(request, context, self.root, self.kind)
         await retry_if_overtaken(lambda: self._store(request, context, requested))
         return S3Response()
 

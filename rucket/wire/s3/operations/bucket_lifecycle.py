@@ -20,12 +20,10 @@ from rucket.model.encoding.decoders import convert_to_type
 from rucket.model.errors import InvalidArgument, NoSuchLifecycleConfiguration
 from rucket.service.s3 import buckets
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.requested_configuration import requested_configuration
 from rucket.wire.s3.validation.configuration_checks import check_lifecycle
 from rucket.wire.xml.configurations import (
-    CONFIGURATION_SIZE_BYTES_MAX,
-    read_configuration,
     write_configuration,
 )
 
@@ -55,8 +53,7 @@ async def put_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S
     read it back.
     """
     bucket = bucket_of(context, request, "PutBucketLifecycleConfiguration")
-    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    requested = read_configuration(document, _ROOT, LifecycleConfiguration)
+    requested = await requested_configuration(request, context, _ROOT, LifecycleConfiguration)
     checked = check_lifecycle(requested, bucket, context)
     size = request.headers.get(_MINIMUM_SIZE) or _DEFAULT_MINIMUM_SIZE
     try:

@@ -17,11 +17,9 @@ from rucket.model.buckets.notifications import (
 from rucket.service.notifications.configuring import put_notifications
 from rucket.service.notifications.targets import usable_targets
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.requested_configuration import requested_configuration
 from rucket.wire.xml.configurations import (
-    CONFIGURATION_SIZE_BYTES_MAX,
-    read_configuration,
     write_configuration,
 )
 from rucket.wire.xml.writer import document
@@ -43,8 +41,7 @@ async def get_bucket_notification(request: S3Request, context: ServiceContext) -
 async def put_bucket_notification(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the notification rules of a bucket."""
     bucket = bucket_of(context, request, "PutBucketNotificationConfiguration")
-    body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    requested = read_configuration(body, _ROOT, NotificationConfiguration)
+    requested = await requested_configuration(request, context, _ROOT, NotificationConfiguration)
     await put_notifications(context, bucket, requested)
     return S3Response()
 

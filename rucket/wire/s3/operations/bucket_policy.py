@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import (
@@ -24,6 +25,11 @@ from rucket.policy.bucket_policy import (
 )
 from rucket.service.authorization.acl_modes import is_public
 from rucket.service.identity.policy_principals import bind_bucket_policy, require_principals
+from rucket.service.minio.bucket_policy_translation import (
+    is_translated,
+    normalize_bucket_policy,
+    source_or_translation,
+)
 from rucket.service.s3 import buckets
 from rucket.service.s3.setting_rules import retry_if_overtaken
 from rucket.state.iam.bindings import shown_policy
@@ -46,6 +52,10 @@ async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
     if document is not None:
         with context.index.snapshot() as snapshot:
             document = shown_policy(snapshot, document)
+        if is_translated(document):
+            shows_source = context.settings.api.minio_documents
+            show = partial(source_or_translation, document, bucket.name, shows_source=shows_source)
+            document = await context.tasks.run_blocking(show)
     elif await mc_anonymous.misses_public_access(request, context, bucket):
         document = mc_anonymous.PUBLIC_ACL_NOTICE
     if document is None:
@@ -60,6 +70,13 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
         document = await read_small_body(request.body, POLICY_SIZE_BYTES_MAX)
     except MaxMessageLengthExceeded as error:
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
+    if context.settings.api.minio_documents:
+        current = bucket.configurations.get(POLICY)
+        if current is not None:
+            current = context.index.read(partial(shown_policy, stored=current))
+        document = await context.tasks.run_blocking(
+            normalize_bucket_policy, document, bucket.name, current
+        )
     policy = check_policy(document, bucket.name)
 
     async def store() -> None:

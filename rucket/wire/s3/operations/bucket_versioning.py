@@ -15,11 +15,9 @@ from rucket.model.errors import (
 from rucket.service.s3 import buckets
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
+from rucket.wire.s3.protocol.requested_configuration import requested_configuration
 from rucket.wire.xml.configurations import (
-    CONFIGURATION_SIZE_BYTES_MAX,
-    read_configuration,
     write_configuration,
 )
 
@@ -46,8 +44,7 @@ async def get_bucket_versioning(request: S3Request, context: ServiceContext) -> 
 async def put_bucket_versioning(request: S3Request, context: ServiceContext) -> S3Response:
     """Enables or suspends versioning."""
     bucket = bucket_of(context, request, "PutBucketVersioning")
-    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    requested = read_configuration(document, _ROOT, _VersioningConfiguration)
+    requested = await requested_configuration(request, context, _ROOT, _VersioningConfiguration)
     if requested.mfa_delete == "Enabled" or "x-amz-mfa" in request.headers:
         raise OperationNotImplemented("MFA Delete isn't implemented.")
     if requested.status is None:

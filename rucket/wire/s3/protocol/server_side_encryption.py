@@ -62,6 +62,7 @@ _CUSTOMER_HEADERS: Final = {
 }
 _ALL_CUSTOMER_HEADERS: Final = frozenset().union(*_CUSTOMER_HEADERS.values())
 _KMS_KEY_ID: Final = f"{HEADER}-aws-kms-key-id"
+_MINIO_ARN_PREFIX: Final = "arn:aws:kms:"  # In MinIO, the name of the key follows directly.
 _KMS_CONTEXT: Final = f"{HEADER}-context"
 _BUCKET_KEY: Final = f"{HEADER}-bucket-key-enabled"
 _UNSUPPORTED_ALGORITHMS: Final = frozenset({"aws:backup", "aws:fsx", "aws:kms:dsse"})
@@ -346,7 +347,8 @@ def _kms_key(context: ServiceContext, key_id: str) -> str:
 
 def _kms_key_name(context: ServiceContext, key_id: str) -> str:
     service = context.encryption.key_service
-    return key_id.rpartition("key/")[2] or ("" if service is None else service.default_key_id)
+    name = key_id.removeprefix(_MINIO_ARN_PREFIX).rpartition("key/")[2]
+    return name or ("" if service is None else service.default_key_id)
 
 
 def _is_arn(key_id: str) -> bool:

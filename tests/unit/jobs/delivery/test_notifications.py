@@ -170,6 +170,14 @@ async def test_a_target_that_is_down_delays_no_other_and_resumes_without_repeats
     assert (await world.delivered()).keys == []
 
 
+async def test_overlapping_rules_with_minios_wildcards_send_each_event_once():
+    world = World()
+    await world.configure(rule(prefix="a*"), rule(suffix="*.jpg"))
+    await world.put("a.jpg", "a.txt", "b.jpg", "b.txt")
+
+    assert (await world.delivered()).keys == ["a.jpg", "a.txt", "b.jpg"]
+
+
 async def test_a_batch_never_has_two_messages_for_one_key():
     world = World()
     await world.configure(rule())
@@ -330,9 +338,11 @@ async def test_an_account_sees_and_uses_only_the_targets_that_list_it():
         ([rule(infix="a")], "InvalidArgument", "prefix or suffix"),
         ([rule(prefix="a", Prefix="b")], "InvalidArgument", "more than one prefix"),
         ([rule(suffix="é" * 513)], "InvalidArgument", "1024 bytes"),
-        ([rule(prefix="a"), rule(prefix="ab")], "InvalidArgument", "ambiguously"),
+        ([rule(AWS_ARN, prefix="a"), rule(AWS_ARN, prefix="ab")], "InvalidArgument", "ambiguously"),
         ([rule(suffix="jpg"), rule(AWS_ARN, suffix=".jpg")], "InvalidArgument", "ambiguously"),
-        ([rule(), rule(HOOK.arn, "s3:ObjectCreated:Put")], "InvalidArgument", "ambiguously"),
+        ([rule(), rule(AWS_ARN, "s3:ObjectCreated:Put")], "InvalidArgument", "ambiguously"),
+        ([rule(rule_id="a"), rule(rule_id="b")], "InvalidArgument", "ambiguously"),
+        ([rule(prefix="a/*/b")], "NotImplemented", "wildcard"),
         ([rule(rule_id="a"), rule(QUEUE.arn, rule_id="a")], "InvalidArgument", "Same ID"),
         ([rule(prefix=f"{n}/") for n in range(101)], "InvalidArgument", "at most 100"),
         (["<QueueConfiguration><Queue>q</Queue></QueueConfiguration>"], "MalformedXML", "Event"),

@@ -14,6 +14,7 @@ _ROOT = Path(__file__).parent.parent
 _LOCKS = _ROOT / "platform" / "locks"
 _USED_INTERNALS = {
     *("aiohttp", "awscrt", "botocore", "kafka-python", "locust", "msgspec", "pika"),
+    *("nats-py", "paho-mqtt", "redis"),
     *("prometheus-client", "pulumi", "pysyncobj", "starlette", "testcontainers", "typer"),
 }
 _GUEST_EXTRAS = {"pytest", "testcontainers"}

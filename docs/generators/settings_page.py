@@ -160,6 +160,26 @@ username = "rucket"
 password_file = "/run/secrets/rabbitmq"
 exchange = "s3-events"
 """,
+    "notifications.nats": """\
+[[notifications.nats]]
+name = "bus"
+address = "nats.example.com:4222"
+subject = "s3.events"
+jetstream = true
+""",
+    "notifications.redis": """\
+[[notifications.redis]]
+name = "queue"
+address = "redis.example.com:6379"
+key = "s3-events"
+password_file = "/run/secrets/redis"
+""",
+    "notifications.mqtt": """\
+[[notifications.mqtt]]
+name = "devices"
+broker = "mqtts://mqtt.example.com"
+topic = "s3/events"
+""",
     "audit": """\
 [audit]
 file = "/var/lib/rucket/audit/audit.jsonl"

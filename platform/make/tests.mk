@@ -67,7 +67,7 @@ containers-test: tools ## Test the image and nodes in containers (as root, insta
 	@.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/containers tests/deploy -k containers $(DEPLOYING) $(SELECTION)
 
 .PHONY: brokers-test
-brokers-test: .venv/installed ## Test notifications with a real RabbitMQ and a real Kafka (installs them with micromamba and Maven)
+brokers-test: .venv/installed ## Test notifications with RabbitMQ and Kafka (installed with micromamba and Maven) and Debian's NATS, Redis and Mosquitto
 	@$(PYTEST) tests/brokers -n 2
 
 .PHONY: minio-test

@@ -1,8 +1,9 @@
-"""Installs and runs RabbitMQ and Kafka. Both listen only on the loopback interface."""
+"""Installs and runs message brokers. All of them listen only on the loopback interface."""
 
 from __future__ import annotations
 
 import fcntl
+import getpass
 import hashlib
 import os
 import shutil
@@ -208,3 +209,65 @@ class Kafka(Broker):
         storage += ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
         subprocess.run([*java, *storage, "--config", file], check=True, timeout=TIMEOUT_S)
         self._commands = [([*java, "kafka.Kafka", file], self.tls_port)]
+
+
+def _debian(program):
+    found = shutil.which(program, path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
+    if found is None and not os.environ.get("CI"):
+        pytest.skip(f"{program} is not installed. Run `.ci/packages integrations`")
+    return found or program
+
+
+class Nats(Broker):
+    """Serves JetStream. TLS is optional on its only port, and `writer` may only publish."""
+
+    def __init__(self, directory):
+        program = _debian("nats-server")
+        super().__init__(directory)
+        self.tls_port = self.port
+        limits = '{publish: "events", subscribe: {deny: ">"}}'
+        (directory / "nats.conf").write_text(
+            f"listen: 127.0.0.1:{self.port}\n"
+            "max_payload: 65536\n"
+            f'jetstream {{store_dir: "{directory}", max_mem: 1M, max_file: 64M}}\n'
+            f'tls {{cert_file: "{self.certificate}", key_file: "{self.key}"}}\n'
+            "allow_non_tls: true\n"
+            f'authorization {{users: [{{user: {USER}, password: "{PASSWORD}"}}, '
+            f'{{user: writer, password: "{PASSWORD}", permissions: {limits}}}]}}\n'
+        )
+        self._commands = [([program, "--config", "nats.conf"], self.port)]
+
+
+class Redis(Broker):
+    """Syncs every write."""
+
+    def __init__(self, directory):
+        program = _debian("redis-server")
+        super().__init__(directory)
+        (directory / "redis.conf").write_text(
+            f"bind 127.0.0.1\nport {self.port}\ntls-port {self.tls_port}\n"
+            f"tls-cert-file {self.certificate}\ntls-key-file {self.key}\ntls-auth-clients no\n"
+            "appendonly yes\nappendfsync always\n"
+            f"user default off\nuser {USER} on >{PASSWORD} ~* +@all\n"
+        )
+        self._commands = [([program, "redis.conf"], self.tls_port)]
+
+
+class Mosquitto(Broker):
+    """Saves its sessions after every change, and allows only the topics below `events`."""
+
+    def __init__(self, directory):
+        program = _debian("mosquitto")
+        super().__init__(directory)
+        command = [_debian("mosquitto_passwd"), "-b", "-c", "users", USER, PASSWORD]
+        subprocess.run(command, cwd=directory, check=True)
+        (directory / "topics").write_text(f"user {USER}\ntopic events/#\n")
+        (directory / "mosquitto.conf").write_text(
+            f"user {getpass.getuser()}\npassword_file users\nacl_file topics\n"
+            "persistence true\nautosave_on_changes true\nautosave_interval 1\n"
+            "max_inflight_messages 5\n"
+            f"listener {self.port} 127.0.0.1\n"
+            f"listener {self.tls_port} 127.0.0.1\n"
+            f"certfile {self.certificate}\nkeyfile {self.key}\n"
+        )
+        self._commands = [([program, "-c", "mosquitto.conf"], self.tls_port)]

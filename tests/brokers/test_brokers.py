@@ -9,58 +9,19 @@ import pika
 import pytest
 from kafka import KafkaConsumer, TopicPartition
 
+from tests.brokers.deliveries import (
+    await_acknowledgements,
+    await_log,
+    kill_during_delivery,
+    running,
+    server_with,
+)
 from tests.brokers.programs import PASSWORD, TIMEOUT_S, USER, Kafka, RabbitMq
 from tests.support.clients import client_of
 from tests.support.notification_receiver import Writer, metric, notify
 from tests.support.polling import wait_until
-from tests.support.server import RucketProcess
 
 pytestmark = pytest.mark.timeout(900)
-
-
-@contextmanager
-def _running(broker):
-    try:
-        broker.start()
-        assert broker.listening_addresses() <= {"127.0.0.1", "::1"}
-        yield broker
-    finally:
-        broker.kill()
-
-
-def _server(tmp_path, kind, *targets):
-    config = {"notifications": {kind: list(targets)}, "logging": {"level": "debug"}}
-    return RucketProcess(tmp_path / "server", config)
-
-
-def _await_log(server, text):
-    wait_until(lambda: text in server.log_path.read_text(), f"{text!r} is logged", TIMEOUT_S)
-
-
-def _kill_during_delivery(server, broker, target_id, writer):
-    """Freezes the broker, kills it while messages are unacknowledged, and restarts it."""
-    client = client_of(server)
-    broker.freeze()
-    writer.write(client, 30)
-    wait_until(
-        lambda: metric(server, "oldest_event_age_seconds", target_id), "a pending send", TIMEOUT_S
-    )
-    failures = metric(server, "failures_total", target_id)
-    broker.kill()
-    writer.write(client, 30)
-    wait_until(
-        lambda: metric(server, "failures_total", target_id) > failures, "a failure", TIMEOUT_S
-    )
-    broker.start()
-    writer.write(client, 30)
-
-
-def _await_acknowledgements(server, target_id, count):
-    wait_until(
-        lambda: metric(server, "delivered_total", target_id) >= count,
-        f"{count} acknowledgements from {target_id}",
-        TIMEOUT_S,
-    )
 
 
 @contextmanager
@@ -77,7 +38,7 @@ def _channel(broker):
 def test_rabbitmq_gets_every_event_in_order_although_it_is_killed(tmp_path):
     writer, password = Writer(), tmp_path / "password"
     password.write_text("wrong-password")
-    with _running(RabbitMq(tmp_path / "broker")) as broker:
+    with running(RabbitMq(tmp_path / "broker")) as broker:
         target = {
             "name": "jobs",
             "url": f"amqps://{USER}@127.0.0.1:{broker.tls_port}",
@@ -89,21 +50,21 @@ def test_rabbitmq_gets_every_event_in_order_although_it_is_killed(tmp_path):
             "format": "minio",
         }
         untrusted = {"name": "untrusted", "url": target["url"], "routing_key": "queue"}
-        with _server(tmp_path, "amqp", target, untrusted) as server:
+        with server_with(tmp_path, "amqp", target, untrusted) as server:
             notify(client_of(server), "jobs:amqp", "untrusted:amqp")
             writer.write(client_of(server), 30)
-            _await_log(server, "CERTIFICATE_VERIFY_FAILED")
-            _await_log(server, "ACCESS_REFUSED")
+            await_log(server, "CERTIFICATE_VERIFY_FAILED")
+            await_log(server, "ACCESS_REFUSED")
             password.write_text(PASSWORD)
-            _await_log(server, "no queue is bound")
+            await_log(server, "no queue is bound")
             with _channel(broker) as channel:
                 channel.queue_declare("queue", durable=True)
                 channel.queue_bind("queue", "events", "s3")
-            _await_acknowledgements(server, "jobs:amqp", 30)
+            await_acknowledgements(server, "jobs:amqp", 30)
 
-            _kill_during_delivery(server, broker, "jobs:amqp", writer)
+            kill_during_delivery(server, broker, "jobs:amqp", writer)
 
-            _await_acknowledgements(server, "jobs:amqp", 120)
+            await_acknowledgements(server, "jobs:amqp", 120)
         records = []
         with _channel(broker) as channel:
             while (message := channel.basic_get("queue", auto_ack=True))[2]:
@@ -139,7 +100,7 @@ def _consume(broker, topic, writer):
 
 def test_kafka_gets_every_event_in_order_although_it_is_killed(tmp_path):
     writer = Writer()
-    with _running(Kafka(tmp_path / "broker")) as broker:
+    with running(Kafka(tmp_path / "broker")) as broker:
         plain = {"brokers": [f"127.0.0.1:{broker.port}"], "timeout_s": 5}
         untrusted = {**plain, "brokers": [f"127.0.0.1:{broker.tls_port}"], "tls": True}
         sasl = {
@@ -157,21 +118,21 @@ def test_kafka_gets_every_event_in_order_although_it_is_killed(tmp_path):
         targets = [
             {"name": name, "topic": name, **values} for name, values in (working | broken).items()
         ]
-        with _server(tmp_path, "kafka", *targets) as server:
+        with server_with(tmp_path, "kafka", *targets) as server:
             notify(client_of(server), *(f"{name}:kafka" for name in working | broken))
             writer.write(client_of(server), 30)
             for name in working:
-                _await_acknowledgements(server, f"{name}:kafka", 30)
-            _await_log(server, "CERTIFICATE_VERIFY_FAILED")
+                await_acknowledgements(server, f"{name}:kafka", 30)
+            await_log(server, "CERTIFICATE_VERIFY_FAILED")
             wait_until(
                 lambda: metric(server, "failures_total", "refused:kafka"), "a refusal", TIMEOUT_S
             )
             assert metric(server, "delivered_total", "refused:kafka") == 0
 
-            _kill_during_delivery(server, broker, "scram:kafka", writer)
+            kill_during_delivery(server, broker, "scram:kafka", writer)
 
             for name in working:
-                _await_acknowledgements(server, f"{name}:kafka", 120)
+                await_acknowledgements(server, f"{name}:kafka", 120)
                 _consume(broker, name, writer)
 
     assert "-password" not in server.log_path.read_text()

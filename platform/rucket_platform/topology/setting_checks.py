@@ -21,7 +21,7 @@ REGION_WIDE_SETTINGS = {
         *("out_after_s", "placement", "repair_fill_max"),
     ),
     "database": ("url",),
-    "notifications": ("amqp", "kafka", "webhook"),
+    "notifications": ("amqp", "kafka", "mqtt", "nats", "redis", "webhook"),
     "replication": ("targets",),
     # The endpoint sends PROXY protocol headers to all nodes of a region or to none.
     "server": ("admin_networks", "profile", "proxy_networks"),

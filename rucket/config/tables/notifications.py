@@ -19,6 +19,8 @@ from rucket.net.clients.metadata_addresses import is_metadata_address
 if TYPE_CHECKING:
     import ssl
 
+MQTT_PORTS: Final = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443}
+
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _TARGETS_MAX: Final = 32
 _UNSET: Final = SecretStr("")
@@ -66,9 +68,22 @@ def _amqp_url(secret: SecretStr) -> SecretStr:
 
 
 def _broker(text: str) -> str:
-    advice = "expected a host and a port, such as kafka.example.com:9092"
+    advice = "expected a host and a port, such as broker.example.com:9092"
     parts = read_server_url(f"http://{text}", advice)
     if parts.port is None or parts.path:
+        raise ValueError(advice)
+    _check_host(parts.hostname or "")
+    return text
+
+
+def _mqtt_url(text: str) -> str:
+    advice = (
+        "expected a URL such as mqtts://broker.example.com:8883, without a user name or a query. "
+        f"The schemes are {', '.join(MQTT_PORTS)}"
+    )
+    scheme, _, rest = text.partition("://")
+    parts = read_server_url(f"http://{rest}", advice)
+    if scheme not in MQTT_PORTS or (parts.path.strip("/") and not scheme.startswith("ws")):
         raise ValueError(advice)
     _check_host(parts.hostname or "")
     return text
@@ -98,6 +113,7 @@ class TargetSettings(Section):
     """
 
     TYPE: ClassVar[str]
+    LIBRARY: ClassVar[str] = ""  # The module that the pip extra with the name `TYPE` installs.
 
     name: Annotated[str, AfterValidator(_name)]
     users: tuple[str, ...] = ()
@@ -129,6 +145,15 @@ class TargetSettings(Section):
         """Identifies this target's table in error messages."""
         return f"notifications.{self.TYPE}: {self.name}"
 
+    @property
+    def missing_library(self) -> str:
+        """The message for a target whose library is not installed."""
+        return (
+            f"the Python module {self.LIBRARY} is not installed. Run your `pip install` command "
+            f"again with rucket[{self.TYPE}] in place of rucket, or use the container image, which "
+            "includes the module"
+        )
+
     def tls_context(self, *, uses_tls: bool) -> ssl.SSLContext | None:
         """Returns the TLS context for the target, or None if the connection is not encrypted.
 
@@ -140,8 +165,8 @@ class TargetSettings(Section):
             if self.ca_file or self.client_cert:
                 raise ConfigurationError(
                     f"{self.error_prefix}: ca_file or client_cert is set, but the connection "
-                    "does not use TLS. Use an https:// or amqps:// URL, or set `tls = true` for "
-                    "Kafka"
+                    "does not use TLS. Use a URL with a scheme such as https or amqps, or set "
+                    "`tls = true`"
                 )
             return None
         setting = f"ca_file {self.ca_file}"
@@ -216,6 +241,7 @@ class KafkaTargetSettings(TargetSettings):
     """
 
     TYPE = "kafka"
+    LIBRARY = "kafka"
 
     brokers: tuple[Annotated[str, AfterValidator(_broker)], ...] = Field(min_length=1)
     topic: str = Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")
@@ -255,6 +281,7 @@ class AmqpTargetSettings(TargetSettings):
     """
 
     TYPE = "amqp"
+    LIBRARY = "pika"
 
     url: Annotated[SecretStr, AfterValidator(_amqp_url)] = _UNSET
     url_file: Path | None = None
@@ -279,6 +306,111 @@ class AmqpTargetSettings(TargetSettings):
         return self
 
 
+class NatsTargetSettings(TargetSettings):
+    """``[[notifications.nats]]``. Used by the maintenance process. Needs the ``nats`` extra.
+
+    Attributes:
+        address: host and port of the NATS server.
+        subject: subject that receives the messages.
+        jetstream: wait until a JetStream stream has stored each message.
+        mandatory: without JetStream, retry a message while the subject has no subscriber. If false,
+            the server discards such a message.
+        tls: encrypt the connection with TLS.
+        username: user name.
+        password: password.
+        password_file: file that contains the password.
+        token: token, as an alternative to a user name and a password.
+        token_file: file that contains the token.
+    """
+
+    TYPE = "nats"
+    LIBRARY = "nats"
+
+    address: Annotated[str, AfterValidator(_broker)]
+    subject: str = Field(pattern=r"^[^\s.*>]+(\.[^\s.*>]+)*$", max_length=255)
+    jetstream: bool = False
+    mandatory: bool = True
+    tls: bool = False
+    username: str = ""
+    password: SecretStr = _UNSET
+    password_file: Path | None = None
+    token: SecretStr = _UNSET
+    token_file: Path | None = None
+
+    @model_validator(mode="after")
+    def _check_credentials(self) -> Self:
+        if bool(self.username) != bool(self.password or self.password_file):
+            raise ValueError("set `username` together with either `password` or `password_file`")
+        return self
+
+
+class RedisTargetSettings(TargetSettings):
+    """``[[notifications.redis]]``. Used by the maintenance process. Needs the ``redis`` extra.
+
+    Attributes:
+        address: host and port of the Redis or Valkey server.
+        key: key that receives the messages.
+        structure: ``list`` to append each event, or ``hash`` to keep the last event of each object.
+        database: number of the database.
+        tls: encrypt the connection with TLS.
+        username: user name. Leave empty for the default user.
+        password: password.
+        password_file: file that contains the password.
+    """
+
+    TYPE = "redis"
+    LIBRARY = "redis"
+
+    address: Annotated[str, AfterValidator(_broker)]
+    key: str = Field(min_length=1, max_length=1024)
+    structure: Literal["list", "hash"] = "list"
+    database: int = Field(default=0, ge=0, le=65_535)
+    tls: bool = False
+    username: str = ""
+    password: SecretStr = _UNSET
+    password_file: Path | None = None
+
+
+class MqttTargetSettings(TargetSettings):
+    """``[[notifications.mqtt]]``. Used by the maintenance process. Needs the ``mqtt`` extra.
+
+    Attributes:
+        broker: URL of the broker, with the scheme ``mqtt``, ``mqtts``, ``ws`` or ``wss``.
+        topic: topic that receives the messages.
+        mandatory: retry a message if the broker reports that the topic has no subscriber. If false,
+            the broker discards such a message.
+        username: user name.
+        password: password.
+        password_file: file that contains the password.
+    """
+
+    TYPE = "mqtt"
+    LIBRARY = "paho"
+
+    broker: Annotated[str, AfterValidator(_mqtt_url)]
+    topic: str = Field(pattern=r"^[^\x00-\x1f+#]+$", max_length=1024)
+    mandatory: bool = True
+    username: str = ""
+    password: SecretStr = _UNSET
+    password_file: Path | None = None
+
+    @model_validator(mode="after")
+    def _check_credentials(self) -> Self:
+        if not self.username and (self.password or self.password_file):
+            raise ValueError("a password needs a `username`")
+        return self
+
+
+type AnyTargetSettings = (
+    WebhookTargetSettings
+    | KafkaTargetSettings
+    | AmqpTargetSettings
+    | NatsTargetSettings
+    | RedisTargetSettings
+    | MqttTargetSettings
+)
+
+
 class NotificationSettings(Section):
     """``[notifications]``. The maintenance process delivers the events, and the gateway processes
     validate rules and serve listeners. The node process uses `backlog_bytes_max`.
@@ -287,6 +419,9 @@ class NotificationSettings(Section):
         webhook: HTTP endpoints that buckets may send events to.
         kafka: Kafka topics that buckets may send events to.
         amqp: AMQP exchanges that buckets may send events to.
+        nats: NATS subjects that buckets may send events to.
+        redis: Redis keys that buckets may send events to.
+        mqtt: MQTT topics that buckets may send events to.
         backlog_bytes_max: maximum amount of log that is retained while a target is unreachable. A
             target that falls further behind loses its oldest events.
         poll_interval_ms: interval between checks for new events.
@@ -301,6 +436,9 @@ class NotificationSettings(Section):
     webhook: tuple[WebhookTargetSettings, ...] = ()
     kafka: tuple[KafkaTargetSettings, ...] = ()
     amqp: tuple[AmqpTargetSettings, ...] = ()
+    nats: tuple[NatsTargetSettings, ...] = ()
+    redis: tuple[RedisTargetSettings, ...] = ()
+    mqtt: tuple[MqttTargetSettings, ...] = ()
     backlog_bytes_max: int = Field(default=1024**3, ge=1024**2, le=1 << 50)
     poll_interval_ms: int = Field(default=200, ge=10, le=60_000)
     set_aside_bytes_max: int = Field(default=64 * 1024**2, ge=0, le=1024**3)
@@ -322,8 +460,6 @@ class NotificationSettings(Section):
         return self
 
     @property
-    def targets(
-        self,
-    ) -> tuple[WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings, ...]:
+    def targets(self) -> tuple[AnyTargetSettings, ...]:
         """All configured notification targets, regardless of type."""
-        return (*self.webhook, *self.kafka, *self.amqp)
+        return (*self.webhook, *self.kafka, *self.amqp, *self.nats, *self.redis, *self.mqtt)

@@ -15,11 +15,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.config.settings import Settings
-    from rucket.config.tables.notifications import (
-        AmqpTargetSettings,
-        KafkaTargetSettings,
-        WebhookTargetSettings,
-    )
+    from rucket.config.tables.notifications import AnyTargetSettings
     from rucket.config.tables.replication import ReplicationTargetSettings
     from rucket.datadir.host import Host
     from rucket.jobs.delivery.event_delivery import EventSink
@@ -124,9 +120,7 @@ class JobResources(ExitStack):
         """Opens the sink in the ``[events]`` section."""
 
     @abstractmethod
-    def open_notification_sink(
-        self, target: WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings
-    ) -> MessageSink:
+    def open_notification_sink(self, target: AnyTargetSettings) -> MessageSink:
         """Opens the sink of a notification target."""
 
     @abstractmethod

@@ -10,20 +10,22 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 from rucket.config.tables.notifications import (
+    MQTT_PORTS,
     AmqpTargetSettings,
     KafkaTargetSettings,
+    MqttTargetSettings,
+    NatsTargetSettings,
+    RedisTargetSettings,
     WebhookTargetSettings,
 )
 from rucket.model.errors import ConfigurationError
 from rucket.net.notifications.webhook import Webhook, WebhookTarget
 from rucket.net.notifications.webhook_sink import WebhookSink
+from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
-    from rucket.config.tables.notifications import NotificationSettings
+    from rucket.config.tables.notifications import AnyTargetSettings, NotificationSettings
     from rucket.ports.notifications import MessageSink
-
-LIBRARIES: Final = {"kafka": "kafka", "amqp": "pika"}
-"""The Python module required by each target type. The pip extra is named after the type."""
 
 _AMQP_PORTS: Final = {"amqp": 5672, "amqps": 5671}
 
@@ -35,19 +37,12 @@ def check_targets(settings: NotificationSettings) -> None:
         ConfigurationError: a target's library, secret or certificate cannot be loaded.
     """
     for target in settings.targets:
-        library = LIBRARIES.get(target.TYPE)
-        if library is not None and find_spec(library) is None:
-            raise ConfigurationError(
-                f"{target.error_prefix}: the Python module {library} is not installed. Run your "
-                f"`pip install` command again with rucket[{target.TYPE}] in place of rucket, or "
-                "use the container image, which includes the module"
-            )
+        if target.LIBRARY and find_spec(target.LIBRARY) is None:
+            raise ConfigurationError(f"{target.error_prefix}: {target.missing_library}")
         create_sink(target).close()
 
 
-def create_sink(
-    settings: WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings,
-) -> MessageSink:
+def create_sink(settings: AnyTargetSettings) -> MessageSink:
     """Reads a target's secrets and certificates, and returns a sink that is not yet connected.
 
     Raises:
@@ -60,6 +55,12 @@ def create_sink(
             return _kafka(settings)
         case AmqpTargetSettings():
             return _amqp(settings)
+        case NatsTargetSettings():
+            return _nats(settings)
+        case RedisTargetSettings():
+            return _redis(settings)
+        case MqttTargetSettings():
+            return _mqtt(settings)
 
 
 def _webhook(settings: WebhookTargetSettings) -> MessageSink:
@@ -110,3 +111,59 @@ def _amqp(settings: AmqpTargetSettings) -> MessageSink:
         timeout_s=settings.timeout_s,
     )
     return AmqpSink(target)
+
+
+def _nats(settings: NatsTargetSettings) -> MessageSink:
+    from rucket.net.notifications.nats_sink import NatsSink, NatsTarget
+
+    address = urlsplit(f"//{settings.address}")
+    target = NatsTarget(
+        host=address.hostname or "",
+        port=address.port or 0,
+        username=settings.username,
+        password=settings.read_secret("password"),
+        token=settings.read_secret("token"),
+        tls=settings.tls_context(uses_tls=settings.tls),
+        subject=settings.subject,
+        uses_jetstream=settings.jetstream,
+        is_mandatory=settings.mandatory,
+        timeout_s=settings.timeout_s,
+    )
+    return NatsSink(target)
+
+
+def _redis(settings: RedisTargetSettings) -> MessageSink:
+    from rucket.net.notifications.redis_sink import RedisSink, RedisTarget
+
+    address = urlsplit(f"//{settings.address}")
+    target = RedisTarget(
+        host=address.hostname or "",
+        port=address.port or 0,
+        database=settings.database,
+        username=settings.username,
+        password=settings.read_secret("password"),
+        tls=settings.tls_context(uses_tls=settings.tls),
+        key=settings.key,
+        is_hash=settings.structure == "hash",
+        is_minio=settings.format == "minio",
+        timeout_s=settings.timeout_s,
+    )
+    return RedisSink(target)
+
+
+def _mqtt(settings: MqttTargetSettings) -> MessageSink:
+    from rucket.net.notifications.mqtt_sink import MqttSink, MqttTarget
+
+    url = urlsplit(settings.broker)
+    target = MqttTarget(
+        host=url.hostname or "",
+        port=url.port or MQTT_PORTS[url.scheme],
+        websocket_path=(url.path or "/") if url.scheme in {"ws", "wss"} else "",
+        username=settings.username,
+        password=settings.read_secret("password"),
+        tls=settings.tls_context(uses_tls=url.scheme in {"mqtts", "wss"}),
+        topic=settings.topic,
+        is_mandatory=settings.mandatory,
+        timeout_s=settings.timeout_s,
+    )
+    return MqttSink(target, SystemClock())

@@ -27,11 +27,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.config.settings import Settings
-    from rucket.config.tables.notifications import (
-        AmqpTargetSettings,
-        KafkaTargetSettings,
-        WebhookTargetSettings,
-    )
+    from rucket.config.tables.notifications import AnyTargetSettings
     from rucket.config.tables.replication import ReplicationTargetSettings
     from rucket.daemon.wiring.job_resources import CheckableIndex
     from rucket.jobs.pacing.throttle import Throttle
@@ -123,9 +119,7 @@ class SystemResources(JobResources):
         return self.register(Webhook(target))
 
     @override
-    def open_notification_sink(
-        self, target: WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings
-    ) -> ReopeningSink:
+    def open_notification_sink(self, target: AnyTargetSettings) -> ReopeningSink:
         return self.register(ReopeningSink(partial(create_sink, target)))
 
     @override

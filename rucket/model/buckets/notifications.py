@@ -145,7 +145,7 @@ class NotificationTarget:
     """A notification target defined in the server's settings.
 
     Attributes:
-        type: ``webhook``, ``kafka`` or ``amqp``.
+        type: The name of the table in the settings, such as ``webhook``.
         users: The accounts whose buckets may use the target, in addition to the root account.
     """
 

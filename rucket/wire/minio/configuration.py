@@ -34,6 +34,9 @@ EQUIVALENTS: Final = {
 _TARGET_KEYS: Final = {
     "notify_amqp": "url, exchange, routing_key",
     "notify_kafka": "brokers, topic",
+    "notify_mqtt": "broker, topic",
+    "notify_nats": "address, subject",
+    "notify_redis": "address, key, structure",
     "notify_webhook": "url",
 }
 _SUBSYSTEM: Final = re.compile(r"\s*([a-z_]*)(?::([A-Za-z0-9_-]{1,64}))?")
@@ -57,7 +60,10 @@ def advice_for(command: str) -> str:
             )
         return f"{advice}. Then restart the server"
     if subsystem.startswith("notify_"):
-        return "Define a webhook, Kafka or AMQP target under [notifications] in the settings"
+        return (
+            "Define a webhook, Kafka, AMQP, NATS, Redis or MQTT target under [notifications] in "
+            "the settings"
+        )
     if subsystem not in EQUIVALENTS:
         return "This subsystem has no equivalent in Rucket's settings"
     keys = (f"{subsystem} {word.partition('=')[0]}" for word in command.split()[1:])

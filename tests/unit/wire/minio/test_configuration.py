@@ -12,7 +12,8 @@ from rucket.wire.minio.configuration import EQUIVALENTS, advice_for
     [
         ("notify_webhook:app endpoint=http://hook", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_app"),
         ("notify_kafka brokers=a:1", "[[notifications.kafka]]"),
-        ("notify_redis:1 address=a", "webhook, Kafka or AMQP"),
+        ("notify_redis:1 address=a", "[[notifications.redis]]"),
+        ("notify_nsq:1 nsqd_address=a", "webhook, Kafka, AMQP, NATS, Redis or MQTT"),
         ('api cors_allow_origin="*"', "server.cors_origins"),
         ("compression enable=on", "no equivalent"),
     ],

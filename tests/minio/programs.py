@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from urllib.error import HTTPError
 
 import pytest
 
@@ -145,9 +146,11 @@ class Minio(NamedTuple):
 
 
 @contextmanager
-def running_minio(directory: Path, **variables: str) -> Iterator[Minio]:
+def running_minio(
+    directory: Path, program: Path | None = None, **variables: str
+) -> Iterator[Minio]:
     """Runs a MinIO server on the loopback interface, and waits until it accepts writes."""
-    program, address = find_program("minio"), f"127.0.0.1:{free_ports(1)[0]}"
+    program, address = program or find_program("minio"), f"127.0.0.1:{free_ports(1)[0]}"
     minio = Minio(f"http://{address}", "minio-root", "minio-root-secret")
     environment = _environment() | {
         **variables,
@@ -176,6 +179,9 @@ def _is_ready(minio: Minio) -> bool:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         opener.open(f"{minio.endpoint}/minio/health/cluster", timeout=10).close()
+    except HTTPError as error:
+        error.close()
+        return False
     except OSError:
         return False
     return True

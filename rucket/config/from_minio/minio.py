@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,12 +20,21 @@ from pydantic import SecretStr, ValidationError
 
 from rucket.config.from_minio import minio_cluster
 from rucket.config.from_minio.parity import PARITY_VARIABLE, with_parity
+from rucket.config.from_minio.static_key import (
+    AUTO_ENCRYPTION_VARIABLE,
+    KEY_VARIABLE,
+    with_static_key,
+)
+from rucket.config.from_minio.targets import notification_targets
+from rucket.config.from_minio.variables import Variables, is_off
+from rucket.config.settings import ServerSettings
 from rucket.config.sources import load_settings
 from rucket.config.tables.cluster import NODE_COUNT_MAX
 from rucket.config.tables.compression import MINIO_ENCRYPTION_VARIABLES, minio_compression
+from rucket.config.tables.console import ConsoleSettings
 from rucket.config.tables.declare import BucketDeclaration
 from rucket.config.tables.section import INITIAL_SECRET, SHARED_SECRET_LENGTH_MIN
-from rucket.config.tables.storage import DeviceSettings
+from rucket.config.tables.storage import DeviceSettings, LifecycleSettings
 from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
 from rucket.disk import file_status
@@ -50,7 +59,6 @@ _PREFIX: Final = "MINIO_"
 _ALL_HOSTS: Final = "0.0.0.0"  # noqa: S104 -- MinIO's default
 _API_PORT: Final = 9000
 _CONSOLE_PORT: Final = 9001
-_OFF: Final = frozenset({"off", "false", "no", "0", "disabled"})
 _SECRETS_DIRECTORY: Final = Path("/run/secrets")
 _ROOT_CERTS_DIRECTORY: Final = "/root/.minio"
 _BITNAMI_DATA: Final = Path("/bitnami/minio/data")
@@ -104,13 +112,9 @@ _PLACEHOLDER_CLUSTER: Final[Sequence[tuple[str, Values]]] = (
 )
 """Defaults that allow `[cluster]` settings to load before the URLs have been translated."""
 
-_WEBHOOK_SETTINGS: Final = {
-    "url": "ENDPOINT",
-    "auth_token": "AUTH_TOKEN",
-    "client_cert": "CLIENT_CERT",
-    "client_key": "CLIENT_KEY",
-}
-
+_SUPPORTED_ENCRYPTION: Final = frozenset(
+    {*MINIO_ENCRYPTION_VARIABLES, AUTO_ENCRYPTION_VARIABLE, KEY_VARIABLE, f"{KEY_VARIABLE}_FILE"}
+)
 _UNSUPPORTED_VARIABLES: Final = (
     (
         re.compile(r"MINIO_(KMS|KES|SSE)(_.*)?|MINIO_.*ENCRYPT.*"),
@@ -148,25 +152,6 @@ class Translation:
     warnings: tuple[str, ...]
 
 
-@dataclass(slots=True)
-class _Variables:
-    """The ``MINIO_*`` variables that have a value. Tracks which variables were read."""
-
-    values: dict[str, str]
-    used: set[str] = field(default_factory=set)
-
-    def first(self, *names: str) -> tuple[str, str]:
-        """Returns the name and value of the first variable that is set, or two empty strings."""
-        for name in names:
-            if name in self.values:
-                self.used.add(name)
-                return name, self.values[name]
-        return "", ""
-
-    def get(self, name: str) -> str:
-        return self.first(name)[1]
-
-
 @dataclass(frozen=True, slots=True)
 class _Drives:
     """What the directories or URLs of the command mean for this server.
@@ -201,10 +186,10 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
         ("--json", {"logging": {"format": "json" if command.is_json else None}}),
         ("the certificates directory", _tls(command, variables)),
         *_addresses(command, variables, warnings),
-        *_plain_settings(variables),
-        *_stale_uploads(variables),
-        *minio_compression(variables.first),
-        ("the MINIO_NOTIFY_WEBHOOK variables", _webhooks(variables)),
+        *_plain_settings(variables, warnings),
+        *_stale_uploads(variables, warnings),
+        *_compression(variables, warnings),
+        ("the MINIO_NOTIFY variables", notification_targets(variables, warnings)),
     ]
     if credentials is not None:
         sources.append(("MINIO_ROOT_USER", {"auth": _PLACEHOLDER_CREDENTIALS}))
@@ -216,6 +201,9 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     storage = _node_storage(directories) if drives.defaults else _storage(directories)
     sources.append(("the data directories", storage))
     settings = _with_credentials(_load(sources, drives), credentials, warnings)
+    encrypts_all = not is_off(variables.get(AUTO_ENCRYPTION_VARIABLE) or "off")
+    key = _credential(variables, KEY_VARIABLE)
+    settings = with_static_key(settings, "" if is_off(key) else key, encrypts_all=encrypts_all)
     if not drives.defaults:
         protected = with_parity(settings, directories, variables.values.get(PARITY_VARIABLE, ""))
         if protected is not None:
@@ -278,9 +266,9 @@ def _is_minio(name: str) -> bool:
     return name.startswith(_PREFIX)
 
 
-def _read_variables(environment: Mapping[str, str]) -> _Variables:
+def _read_variables(environment: Mapping[str, str]) -> Variables:
     """Reads the environment and MINIO_CONFIG_ENV_FILE, which takes precedence as in MinIO."""
-    variables = _Variables({n: value for n, value in environment.items() if _is_minio(n) and value})
+    variables = Variables({n: value for n, value in environment.items() if _is_minio(n) and value})
     variables.used.add("MINIO_UPDATE_MINISIGN_PUBKEY")  # The image sets it for MinIO's updater.
     for name, file in _IMAGE_DEFAULTS.items():
         exists = os.path.lexists(file) or os.path.lexists(_SECRETS_DIRECTORY / file)
@@ -301,7 +289,7 @@ def _read_variables(environment: Mapping[str, str]) -> _Variables:
     return variables
 
 
-def _add_default_secrets(variables: _Variables) -> None:
+def _add_default_secrets(variables: Variables) -> None:
     """Uses the Docker secrets that MinIO's image reads, for credentials that are not set."""
     given = {name.removesuffix("_FILE") for name in variables.values}
     current_names, older_names = _CREDENTIAL_NAMES
@@ -318,26 +306,26 @@ def _read_file(variable: str, path: Path) -> str:
         raise ConfigurationError(f"{variable}: {error}") from None
 
 
-def _refuse_unsupported(variables: _Variables) -> None:
+def _refuse_unsupported(variables: Variables) -> None:
     values = {
-        n: text for n, text in variables.values.items() if n not in MINIO_ENCRYPTION_VARIABLES
+        name: text
+        for name, text in variables.values.items()
+        if name not in _SUPPORTED_ENCRYPTION and not _is_for_disabled_provider(name, variables)
     }
     for pattern, subject, replacement in _UNSUPPORTED_VARIABLES:
-        names = [
-            n for n in sorted(values) if pattern.fullmatch(n) and values[n].lower() not in _OFF
-        ]
+        names = [n for n in sorted(values) if pattern.fullmatch(n) and not is_off(values[n])]
         if names:
             raise ConfigurationError(
                 f"Rucket does not support MinIO's environment variables for {subject}, and "
                 f"ignoring them would be unsafe. Remove {', '.join(names)}, and configure "
                 f"{replacement} instead"
             )
-    if values.get("MINIO_API_ROOT_ACCESS", "").lower() in _OFF:
+    if is_off(values.get("MINIO_API_ROOT_ACCESS", "")):
         raise ConfigurationError(
             "MINIO_API_ROOT_ACCESS is off, but Rucket cannot disable the root user. Remove "
             "the variable, and keep the root password secret"
         )
-    if values.get("MINIO_DISTRIBUTED_MODE_ENABLED", "no").lower() not in _OFF:
+    if not is_off(values.get("MINIO_DISTRIBUTED_MODE_ENABLED", "no")):
         raise ConfigurationError(
             "MINIO_DISTRIBUTED_MODE_ENABLED selects the distributed mode of Bitnami's image, which "
             "Rucket does not support. Remove the variable, and list the nodes in MINIO_VOLUMES, "
@@ -345,12 +333,20 @@ def _refuse_unsupported(variables: _Variables) -> None:
         )
 
 
+def _is_for_disabled_provider(name: str, variables: Variables) -> bool:
+    """Returns whether a variable configures an identity provider that is switched off."""
+    if (found := re.match(r"MINIO_IDENTITY_(OPENID|LDAP|TLS)_", name)) is None:
+        return False
+    switches = [text for n, text in variables.values.items() if n.startswith(f"{found[0]}ENABLE")]
+    return bool(switches) and all(map(is_off, switches))
+
+
 # --- Clusters
 def _drives_of_urls(
     words: Sequence[str],
     sources: Sequence[tuple[str, Values]],
     credentials: tuple[str, str] | None,
-    variables: _Variables,
+    variables: Variables,
     warnings: list[str],
 ) -> _Drives:
     """Finds this server among the URLs of a distributed deployment."""
@@ -422,7 +418,7 @@ def _listens_on_loopback(nodes: Sequence[minio_cluster.MinioNode], given: Settin
 
 def _derived_secrets(
     root: tuple[str, str],
-    variables: _Variables,
+    variables: Variables,
     settings: Settings,
     warnings: list[str],
     *,
@@ -508,7 +504,7 @@ def _node_storage(directories: Sequence[Path]) -> Values:
 
 # --- Directories
 def _drive_arguments(
-    command: MinioCommand, variables: _Variables, warnings: list[str]
+    command: MinioCommand, variables: Variables, warnings: list[str]
 ) -> Sequence[str]:
     """Returns the drives in MinIO's order, unless a store exists that the earlier order created."""
     name, value = variables.first(*_DRIVE_VARIABLES)
@@ -623,7 +619,7 @@ def _check_directories(settings: Settings) -> None:
 
 
 # --- Credentials
-def _credentials(variables: _Variables) -> tuple[str, str] | None:
+def _credentials(variables: Variables) -> tuple[str, str] | None:
     for user_name, password_name in _CREDENTIAL_NAMES:
         user, password = _credential(variables, user_name), _credential(variables, password_name)
         if not user and not password:
@@ -646,7 +642,7 @@ def _credentials(variables: _Variables) -> tuple[str, str] | None:
     return None
 
 
-def _credential(variables: _Variables, name: str) -> str:
+def _credential(variables: Variables, name: str) -> str:
     """Reads the file given by ``NAME_FILE``, falling back to the value of ``NAME``."""
     value = variables.get(name)
     if not (file := variables.get(f"{name}_FILE")):
@@ -692,7 +688,7 @@ def _with_credentials(
 
 # --- Network
 def _addresses(
-    command: MinioCommand, variables: _Variables, warnings: list[str]
+    command: MinioCommand, variables: Variables, warnings: list[str]
 ) -> Iterator[tuple[str, Values]]:
     name, address = ("--address", command.address or "")
     if not address:
@@ -705,7 +701,7 @@ def _addresses(
     if not address:
         name, address = variables.first("MINIO_CONSOLE_ADDRESS", "MINIO_CONSOLE_PORT_NUMBER")
     browser = variables.get("MINIO_BROWSER").lower()
-    if browser in _OFF:
+    if is_off(browser):
         yield "MINIO_BROWSER", {"console": {"enabled": False}}
     elif address or browser:
         bind = _bind(name, address or str(_CONSOLE_PORT), warnings)
@@ -730,7 +726,7 @@ def _bind(source: str, address: str, warnings: list[str]) -> str:
     return address
 
 
-def _tls(command: MinioCommand, variables: _Variables) -> Values:
+def _tls(command: MinioCommand, variables: Variables) -> Values:
     """Returns the TLS settings, if the certificates directory contains a certificate."""
     is_required = variables.get("MINIO_SCHEME").lower() == "https"
     default = Path("/certs") if is_required else Path(os.path.expanduser("~/.minio/certs"))  # noqa: PTH111 -- the user may have no home
@@ -757,8 +753,12 @@ def _has_mount_in(directory: str) -> bool:
     return any(f"{line.split()[1]}/".startswith(f"{directory}/") for line in lines)
 
 
-def _plain_settings(variables: _Variables) -> Iterator[tuple[str, Values]]:
-    """Yields a source for each variable that maps directly to one Rucket setting."""
+def _plain_settings(variables: Variables, warnings: list[str]) -> Iterator[tuple[str, Values]]:
+    """Yields a source for each variable that maps directly to one Rucket setting.
+
+    An invalid value is left out. A list without valid entries is empty, because the default for
+    the CORS origins would allow more than the operator intended.
+    """
     for section, key, is_list, names in (
         ("server", "region", False, ("MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME")),
         ("server", "domains", True, ("MINIO_DOMAIN",)),
@@ -767,12 +767,38 @@ def _plain_settings(variables: _Variables) -> Iterator[tuple[str, Values]]:
         ("console", "public_url", False, ("MINIO_BROWSER_REDIRECT_URL",)),
     ):
         name, text = variables.first(*names)
-        if name:
-            items = [item.strip() for item in text.split(",") if item.strip()]
-            yield f"the environment variable {name}", {section: {key: items if is_list else text}}
+        valid = []
+        for item in filter(None, map(str.strip, text.split(",") if is_list else [text])):
+            try:
+                table = ServerSettings if section == "server" else ConsoleSettings
+                table.model_validate({key: [item] if is_list else item})
+            except ValidationError as error:
+                # A URL may contain a password, and the message may repeat the URL.
+                reason = (
+                    "use a URL such as https://example.com" if "URL" in name else _reason(error)
+                )
+                warnings.append(f"A value of {name} is ignored: {reason}.")
+            else:
+                valid.append(item)
+        if valid or (name and is_list):
+            value = valid if is_list else valid[0]
+            yield f"the environment variable {name}", {section: {key: value}}
 
 
-def _stale_uploads(variables: _Variables) -> Iterator[tuple[str, Values]]:
+def _reason(error: ValidationError) -> str:
+    return error.errors()[0]["msg"].removeprefix("Value error, ")
+
+
+def _compression(variables: Variables, warnings: list[str]) -> list[tuple[str, Values]]:
+    """Returns the sources for compression. As in MinIO, an invalid value leaves it off."""
+    try:
+        return [*minio_compression(variables.first)]
+    except ValueError as error:
+        warnings.append(f"MinIO's compression variables are ignored: {error}.")
+        return []
+
+
+def _stale_uploads(variables: Variables, warnings: list[str]) -> Iterator[tuple[str, Values]]:
     """Yields the settings for abandoned uploads, which the lifecycle job removes."""
     for key, suffix in (("idle_upload_s", "EXPIRY"), ("interval_s", "CLEANUP_INTERVAL")):
         name, text = variables.first(f"MINIO_API_STALE_UPLOADS_{suffix}")
@@ -780,35 +806,19 @@ def _stale_uploads(variables: _Variables) -> Iterator[tuple[str, Values]]:
             continue
         seconds = parse_quantity(key, text)
         if not isinstance(seconds, int | float) or not seconds:
-            raise ConfigurationError(
-                f"{name} must be a positive duration with a unit, such as 30m or 24h, not {text!r}"
+            warnings.append(
+                f"{name} is ignored: the value must be a positive duration with a unit, such as "
+                f"30m or 24h, not {text!r}."
             )
+            continue
         if key == "interval_s":  # A long interval must not delay lifecycle rules.
             seconds = min(seconds, _CLEANUP_INTERVAL_S_MAX)
-        yield f"the environment variable {name}", {"storage": {"lifecycle": {key: seconds}}}
-
-
-def _webhooks(variables: _Variables) -> Values:
-    """Returns the enabled webhook targets. As in MinIO, an unnamed target is called ``_``."""
-    targets = []
-    for variable in sorted(variables.values):
-        found = re.fullmatch(r"MINIO_NOTIFY_WEBHOOK_ENABLE(_.+)?", variable)
-        if found is None or variables.values[variable].lower() in _OFF:
+        try:
+            LifecycleSettings.model_validate({key: seconds})
+        except ValidationError as error:
+            warnings.append(f"{name} is ignored: {_reason(error)} (in seconds).")
             continue
-        suffix = found[1] or ""
-        variables.used.add(variable)
-        values = {
-            key: variables.get(f"MINIO_NOTIFY_WEBHOOK_{name}{suffix}")
-            for key, name in _WEBHOOK_SETTINGS.items()
-        }
-        if not values["url"]:
-            raise ConfigurationError(
-                f"{variable} enables a webhook without a URL. Set "
-                f"MINIO_NOTIFY_WEBHOOK_ENDPOINT{suffix}"
-            )
-        given = {key: value for key, value in values.items() if value}
-        targets.append({"name": suffix[1:] or "_", "format": "minio", **given})
-    return {"notifications": {"webhook": targets}} if targets else {}
+        yield f"the environment variable {name}", {"storage": {"lifecycle": {key: seconds}}}
 
 
 def _require_credentials(
@@ -840,12 +850,12 @@ def _load(sources: list[tuple[str, Values]], drives: _Drives) -> Settings:
 
 
 # --- Buckets
-def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]) -> Settings:
+def _with_buckets(settings: Settings, variables: Variables, warnings: list[str]) -> Settings:
     """Declares the default buckets and a bucket for each empty subdirectory."""
     if not settings.is_one_machine:  # A store with parity also starts with a failed disk.
         _check_directories(settings)
     buckets = {bucket.name: bucket for bucket in settings.declare.buckets}
-    for bucket in _default_buckets(variables.get("MINIO_DEFAULT_BUCKETS")):
+    for bucket in _default_buckets(variables.get("MINIO_DEFAULT_BUCKETS"), warnings):
         is_new = buckets.setdefault(bucket.name, bucket) is bucket
         if is_new and bucket.anonymous in ("upload", "public"):
             warnings.append(
@@ -859,7 +869,7 @@ def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]
     return settings.model_copy(update={"declare": declare})
 
 
-def _default_buckets(text: str) -> Iterator[BucketDeclaration]:
+def _default_buckets(text: str, warnings: list[str]) -> Iterator[BucketDeclaration]:
     for item in re.findall(r"[^,;\s]+", text):
         name, _, access = item.partition(":")
         values = {"name": name}
@@ -868,11 +878,10 @@ def _default_buckets(text: str) -> Iterator[BucketDeclaration]:
         try:
             yield BucketDeclaration.model_validate(values)
         except ValidationError as error:
-            details = error.errors()[0]
-            reason = details["msg"].removeprefix("Value error, ")
-            if details["loc"] == ("anonymous",):
+            reason = _reason(error)
+            if error.errors()[0]["loc"] == ("anonymous",):
                 reason = "the access level after the colon must be none, download, upload or public"
-            raise ConfigurationError(f"MINIO_DEFAULT_BUCKETS: {item}: {reason}") from None
+            warnings.append(f"The entry {item} of MINIO_DEFAULT_BUCKETS is ignored: {reason}.")
 
 
 def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[BucketDeclaration]:

@@ -11,7 +11,6 @@ from pydantic import Field, StringConstraints
 
 from rucket.config.tables.section import Section
 from rucket.model.buckets.compression import DefaultCompression
-from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -97,7 +96,7 @@ def minio_compression(
         first: returns the name and the value of the first of its variables that is set.
 
     Raises:
-        ConfigurationError: A variable has a value that MinIO rejects too.
+        ValueError: A variable has a value that MinIO cannot use either.
     """
     given = {key: first(*names) for key, names in _MINIO_VARIABLES.items()}
     if not given["enabled"][0] or not _parse_switch(*given["enabled"]):
@@ -112,14 +111,14 @@ def minio_compression(
 def _parse_switch(name: str, text: str) -> bool:
     value = _MINIO_SWITCHES.get(text.strip().lower())
     if value is None:
-        raise ConfigurationError(f"{name} must be on or off, not {text!r}")
+        raise ValueError(f"{name} must be on or off, not {text!r}")
     return value
 
 
 def _parse_list(name: str, text: str) -> list[str]:
     items = [item.strip() for item in text.split(",")] if text.strip() else []
     if "" in items or "/" in items:
-        raise ConfigurationError(
+        raise ValueError(
             f"{name} has an empty entry in {text!r}. Separate the entries with single commas"
         )
     return items

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 KEY_FILE_SIZE_BYTES_MAX: Final = 64 * 1024
 _MASTER_KEY: Final = re.compile(r"[0-9a-fA-F]{64}")
-_KMS_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_/-]{1,256}")
+_KMS_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_./-]{1,256}")
 # Group read access is allowed, because Kubernetes mounts secrets that way with fsGroup.
 _FORBIDDEN_MODE_BITS: Final = stat.S_IWGRP | stat.S_IXGRP | stat.S_IRWXO
 
@@ -69,7 +69,7 @@ class EncryptionSettings(Section):
             if _KMS_KEY_NAME.fullmatch(name) is None or _MASTER_KEY.fullmatch(digits) is None:
                 raise ValueError(
                     "a KMS key must have the form NAME:KEY. NAME may contain letters, digits, "
-                    "-, _ and /. KEY must be 64 hexadecimal digits. Generate a key with "
+                    "-, _, . and /. KEY must be 64 hexadecimal digits. Generate a key with "
                     "`openssl rand -hex 32`"
                 )
             names.append(name)
@@ -115,7 +115,7 @@ class EncryptionSettings(Section):
         if self.key_file is None:
             return self
         keys = _read_key_file(self.key_file)
-        previous_keys = tuple(SecretStr(key) for key in keys[1:])
+        previous_keys = (*map(SecretStr, keys[1:]), *self.previous_keys)
         changes = {
             "key_file": None,
             "master_key": SecretStr(keys[0]),

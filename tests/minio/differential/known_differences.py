@@ -31,6 +31,7 @@ DIFFERENCES = (
 """Each entry has the row's first cell on the page, the client, the step and Rucket's result."""
 
 ERRORS_ON_BOTH = {
+    "go": set(),
     "mc": set(),
     "javascript": {"stat a missing object"},
     "python": {

@@ -18,7 +18,11 @@ from minio.datatypes import Part
 from minio.deleteobjects import DeleteObject
 from minio.error import MinioAdminException, S3Error
 from minio.lifecycleconfig import Expiration, LifecycleConfig, Rule
+from minio.notificationconfig import NotificationConfig, QueueConfig
+from minio.objectlockconfig import ObjectLockConfig
 from minio.retention import Retention
+from minio.sseconfig import Rule as EncryptionRule
+from minio.sseconfig import SSEConfig
 from minio.versioningconfig import VersioningConfig
 
 ENDPOINT, ROOT = os.environ["ENDPOINT"], (os.environ["ACCESS_KEY"], os.environ["SECRET_KEY"])
@@ -122,15 +126,24 @@ def query():
     return b"".join(root.select_object_content(FILES, "note", request).stream()).decode()
 
 
-def lifecycle():
+def lifecycle(rule_filter):
     rule = Rule(
-        status="Enabled",
-        rule_filter=Filter(prefix="t/"),
-        rule_id="old",
-        expiration=Expiration(days=3),
+        status="Enabled", rule_filter=rule_filter, rule_id="old", expiration=Expiration(days=3)
     )
     root.set_bucket_lifecycle(FILES, LifecycleConfig([rule]))
     return repr(root.get_bucket_lifecycle(FILES)), root.delete_bucket_lifecycle(FILES)
+
+
+def stored(kind, value, bucket=BATCH):
+    getattr(root, f"set_{kind}")(bucket, value)
+    return repr(getattr(root, f"get_{kind}")(bucket))
+
+
+def notification_rule():
+    rule = QueueConfig(
+        queue="arn:minio:sqs::hook:webhook", events=["s3:ObjectRemoved:*"], config_id="removals"
+    )
+    return stored("bucket_notification", NotificationConfig(queue_config_list=[rule]))
 
 
 def unconfigured():
@@ -170,7 +183,8 @@ OBJECTS = {
     "missing configurations": unconfigured,
     "missing policy": lambda: root.get_bucket_policy(FILES),
     "bucket tags": lambda: (root.set_bucket_tags(FILES, tags(a="b")), root.get_bucket_tags(FILES)),
-    "lifecycle": lifecycle,
+    "lifecycle": lambda: lifecycle(Filter(prefix="t/")),
+    "lifecycle without a filter": lambda: lifecycle(None),
     "upload": lambda: (
         put(
             FILES,
@@ -324,6 +338,20 @@ IDENTITIES = {
 }
 
 
+DOCUMENTS = {
+    "notification rule": notification_rule,
+    "encryption": lambda: stored(
+        "bucket_encryption", SSEConfig(EncryptionRule.new_sse_kms_rule("test-key"))
+    ),
+    "no default retention": lambda: stored(
+        "object_lock_config", ObjectLockConfig(None, None, None), VAULT
+    ),
+    "versioning without MFA": lambda: root.set_bucket_versioning(
+        BATCH, VersioningConfig("Enabled", mfa_delete="Disabled")
+    ),
+}
+
+
 def result_of(step):
     try:
         return step()
@@ -336,5 +364,5 @@ def result_of(step):
 
 
 if __name__ == "__main__":
-    steps = OBJECTS | SLASHES | ARCHIVES | CLEANUPS | IDENTITIES
+    steps = OBJECTS | SLASHES | ARCHIVES | CLEANUPS | IDENTITIES | DOCUMENTS
     json.dump({name: result_of(step) for name, step in steps.items()}, sys.stdout)

@@ -6,25 +6,25 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.locked_environments import JavaScriptClient, PythonClient, provide
+from tests.clients.locked_environments import GoClient, JavaScriptClient, PythonClient, provide
 from tests.minio.differential.known_differences import DIFFERENCES, ERRORS_ON_BOTH
 from tests.minio.differential.mc_steps import run_mc_steps
-from tests.minio.programs import Mc, Minio
-from tests.support.server import ROOT, RucketProcess
+from tests.minio.differential.servers import both_servers
+from tests.minio.programs import Mc
 
 _HERE = Path(__file__).parent
 _PAGE = _HERE.parents[2] / "docs" / "reference" / "minio.md"
 _SDKS = {
     "python": (PythonClient("minio_py", "minio"), str(_HERE / "python_steps.py")),
     "javascript": (JavaScriptClient("minio_js", "minio"),),
+    "go": (GoClient("minio_go", "github.com/minio/minio-go/v7", "."),),
 }
 
 
 @pytest.fixture(scope="module")
-def profiled(tmp_path_factory):
-    settings = {"server": {"workers": 1, "profile": "minio"}}
-    with RucketProcess(tmp_path_factory.mktemp("rucket"), settings) as server:
-        yield Minio(server.endpoint, ROOT.access_key, ROOT.secret_key)
+def servers(tmp_path_factory):
+    with both_servers(tmp_path_factory) as pair:
+        yield pair
 
 
 def _results(client, server, directory):
@@ -37,9 +37,10 @@ def _results(client, server, directory):
 
 
 @pytest.mark.parametrize("client", ["mc", *_SDKS])
-def test_results_differ_only_in_known_ways(client, minio, profiled, tmp_path):
+def test_results_differ_only_in_known_ways(client, servers, tmp_path):
+    minio, rucket = servers
     expected = _results(client, minio, tmp_path / "minio")
-    found = _results(client, profiled, tmp_path / "rucket")
+    found = _results(client, rucket, tmp_path / "rucket")
 
     differing = {step: found[step] for step in expected if found[step] != expected[step]}
     known = {step: result for _, each, step, result in DIFFERENCES if each == client}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ from rucket.daemon.startup.start_checks import check_machine
 from rucket.daemon.wiring.monitoring import build_metric_sources
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.observe.metrics.redundancy_metrics import RedundancyMetrics
+from tests.minio.tolerated_values import TOLERATED
 
 _ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "minio123"}
 _IMAGE_SETTINGS = Path(__file__).parents[3] / "platform" / "image" / "rucket.toml"
@@ -82,8 +85,6 @@ def test_the_variables_for_stale_uploads_apply(interval: str, interval_s: float)
     lifecycle = translation.settings.storage.lifecycle
     assert (lifecycle.idle_upload_s, lifecycle.interval_s) == (5400, interval_s)
     assert translation.warnings == ()
-    with pytest.raises(ConfigurationError, match="EXPIRY must be a positive duration"):
-        _translated(MINIO_API_STALE_UPLOADS_EXPIRY="24")
 
 
 def test_the_images_default_variables_apply_only_if_their_files_exist(
@@ -106,7 +107,7 @@ def test_the_images_default_variables_apply_only_if_their_files_exist(
     assert translate(command, {}).settings.auth.access_key == "from-a-secret"
     assert _translated().settings.auth.access_key == "minio"
     (secrets / "kms_master_key").write_text("key")
-    with pytest.raises(ConfigurationError, match="MINIO_KMS_SECRET_KEY_FILE"):
+    with pytest.raises(ConfigurationError, match="MINIO_KMS_SECRET_KEY must have the form"):
         translate(command, image)
 
 
@@ -143,9 +144,7 @@ def test_variables_become_settings_and_the_rest_is_listed_without_values() -> No
     assert buckets == [("one", "none"), ("two", "public"), ("three", "download")]
     assert [each.target.id for each in settings.notifications.targets] == ["PRIMARY:webhook"]
     assert "anyone to write and delete objects in bucket two" in translation.warnings[0]
-    assert translation.warnings[1].endswith(
-        "ignored: MINIO_KMS_AUTO_ENCRYPTION, MINIO_PROMETHEUS_AUTH_TYPE"
-    )
+    assert translation.warnings[1].endswith("ignored: MINIO_PROMETHEUS_AUTH_TYPE")
 
 
 @pytest.mark.parametrize(
@@ -181,14 +180,13 @@ def test_a_file_takes_precedence_over_the_variable(tmp_path: Path) -> None:
         ({"MINIO_ROOT_USER": ""}, "MINIO_ROOT_USER is not"),
         ({"MINIO_ROOT_PASSWORD": "hidden"}, "at least 8"),
         ({"MINIO_ROOT_PASSWORD": "", "MINIO_ROOT_PASSWORD_FILE": "/absent"}, "_FILE: /absent"),
-        ({"MINIO_KMS_SECRET_KEY": "key:hidden"}, "encryption.*MINIO_KMS_SECRET_KEY"),
+        ({"MINIO_KMS_SECRET_KEY": "key:hidden"}, "MINIO_KMS_SECRET_KEY must have the form"),
+        ({"MINIO_KMS_KES_ENDPOINT": "hidden"}, "encryption.*MINIO_KMS_KES_ENDPOINT"),
+        ({"MINIO_KMS_AUTO_ENCRYPTION": '"on"'}, "has no key"),
         ({"MINIO_IDENTITY_LDAP_SERVER_ADDR": "hidden"}, "identity.*MINIO_IDENTITY_LDAP"),
         ({"MINIO_POLICY_PLUGIN_URL": "hidden"}, "MINIO_POLICY_PLUGIN_URL"),
         ({"MINIO_API_ROOT_ACCESS": "off"}, "MINIO_API_ROOT_ACCESS"),
         ({"MINIO_DISTRIBUTED_MODE_ENABLED": "yes"}, "distributed"),
-        ({"MINIO_DEFAULT_BUCKETS": "Photos"}, "MINIO_DEFAULT_BUCKETS: Photos: .*bucket name"),
-        ({"MINIO_DEFAULT_BUCKETS": "photos:open"}, "photos:open: the access"),
-        ({"MINIO_DOMAIN": "http://a"}, "MINIO_DOMAIN"),
         ({"MINIO_ADDRESS": ":http"}, "MINIO_ADDRESS"),
     ],
 )
@@ -197,6 +195,52 @@ def test_a_refusal_names_the_variable(variables: dict[str, str], message: str) -
         _translated(**variables)
 
     assert "hidden" not in str(raised.value)
+
+
+@pytest.mark.parametrize("name", TOLERATED)
+def test_a_value_that_minio_tolerates_causes_only_a_warning(name: str) -> None:
+    default = _translated().settings
+
+    translation = _translated(**TOLERATED[name])
+
+    assert name in translation.warnings[0]
+    assert "hidden" not in str(translation.warnings)
+    assert translation.settings.model_dump() == default.model_dump()
+
+
+def test_invalid_cors_origins_do_not_fall_back_to_all_origins() -> None:
+    for text, origins in (('"*"', ()), ("a.example,https://b.example", ("https://b.example",))):
+        assert _translated(MINIO_API_CORS_ALLOW_ORIGIN=text).settings.server.cors_origins == origins
+
+
+def test_the_static_key_joins_the_configured_keys_instead_of_replacing_them() -> None:
+    static, own = bytes(range(32)), "ab" * 32
+    variables = {"MINIO_KMS_SECRET_KEY": f"my.key:{base64.b64encode(static).decode()}"}
+    alone = _translated(**variables, MINIO_KMS_AUTO_ENCRYPTION="on").settings.storage.encryption
+    assert (alone.enabled, alone.named_keys()) == (True, {"my.key": static})
+    Path("keys").write_text(own)
+    Path("keys").chmod(0o600)
+
+    for setting in (f'master_key = "{own}"', 'key_file = "keys"'):
+        Path("rucket.toml").write_text(f'[storage.encryption]\n{setting}\nkms_keys = ["a:{own}"]')
+        both = _translated(**variables).settings.storage.encryption.with_key_file()
+
+        assert (both.enabled, list(both.named_keys())) == (False, ["a", "my.key"])
+        assert both.key_ring().key_ids[1:] == alone.key_ring().key_ids
+
+    Path("rucket.toml").write_text(f'[storage.encryption]\nkms_keys = ["my.key:{own}"]')
+    with pytest.raises(ConfigurationError, match="different keys with the name"):
+        _translated(**variables)
+
+
+def test_a_target_without_its_library_does_not_stop_the_server(monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "redis", None)
+    values = {"ENABLE": "on", "ADDRESS": "redis.invalid:6379", "KEY": "events"}
+
+    translation = _translated(**{f"MINIO_NOTIFY_REDIS_{n}": text for n, text in values.items()})
+
+    assert translation.settings.notifications.targets == ()
+    assert "rucket[redis]" in translation.warnings[0]
 
 
 @pytest.mark.parametrize(

@@ -74,6 +74,25 @@ const steps = {
     await client.setBucketLifecycle(bucket, { Rule: [rule] });
     return [await client.getBucketLifecycle(bucket), await client.removeBucketLifecycle(bucket)];
   },
+  "lifecycle without a filter": async () => {
+    await client.setBucketLifecycle(bucket, { Rule: [{ ID: "all", Status: "Enabled", Expiration: { Days: 3 } }] });
+    return [(await client.getBucketLifecycle(bucket)).Rule.Expiration, await client.removeBucketLifecycle(bucket)];
+  },
+  "notification rule": async () => {
+    const [rules, rule] = [new Minio.NotificationConfig(), new Minio.QueueConfig("arn:minio:sqs::hook:webhook")];
+    rule.setId("removals");
+    rule.addFilterSuffix(".jpg");
+    rule.addEvent(Minio.ObjectRemovedAll);
+    rules.add(rule);
+    await client.setBucketNotification(bucket, rules);
+    return client.getBucketNotification(bucket);
+  },
+  encryption: async () => {
+    await client.setBucketEncryption(bucket);
+    const { Rule } = (await client.getBucketEncryption(bucket)).ServerSideEncryptionConfiguration;
+    return [Rule.ApplyServerSideEncryptionByDefault, await client.removeBucketEncryption(bucket)];
+  },
+  "empty lock configuration": () => client.setObjectLockConfig(vault, {}),
   notifications: async () => [await client.removeAllBucketNotification(bucket), await client.getBucketNotification(bucket)],
   "lock configuration": async () => {
     await client.setObjectLockConfig(vault, { mode: "GOVERNANCE", unit: "Days", validity: 1 });

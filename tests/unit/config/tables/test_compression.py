@@ -10,7 +10,6 @@ from rucket.model.buckets.compression import (
     should_compress,
 )
 from rucket.model.buckets.configurations import encode_configuration
-from rucket.model.errors import ConfigurationError
 from rucket.model.records import BucketInfo
 
 _ON = {"MINIO_COMPRESSION_ENABLE": "on"}
@@ -71,9 +70,11 @@ def test_minio_can_allow_the_compression_of_encrypted_objects(translated, prefix
     ("name", "value"),
     [("MINIO_COMPRESSION_ENABLE", "maybe"), ("MINIO_COMPRESSION_EXTENSIONS", ".a,,.b")],
 )
-def test_an_invalid_variable_is_named(translated, name, value):
-    with pytest.raises(ConfigurationError, match=name):
-        translated(_ON | {name: value})
+def test_an_invalid_variable_is_named_and_leaves_compression_off(translated, name, value):
+    translation = translated(_ON | {name: value})
+
+    assert name in translation.warnings[0]
+    assert not translation.settings.storage.compression.enabled
 
 
 def test_the_choice_of_a_bucket_replaces_the_default():

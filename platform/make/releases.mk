@@ -5,7 +5,7 @@ lock: ## Regenerate the lock files in platform/locks (needs uv on PATH)
 	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --extra amqp --extra kafka --extra mqtt --extra nats --extra postgres --extra redis --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
 	@uv pip compile pyproject.toml --extra amqp --extra kafka --extra mqtt --extra nats --extra postgres --extra redis -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
 	@sed -i "s/ ; sys_platform == 'linux'//" platform/locks/server.txt # This lock is always for Linux, even if pip runs on macOS.
-	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
+	@for group in audit coverage docs installer; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
 	@uv pip compile pyproject.toml --resolution lowest-direct --universal --generate-hashes --no-emit-index-url --python-version 3.15 --no-header --no-annotate --no-strip-extras -q -o platform/locks/lowest.txt
 
 .PHONY: audit

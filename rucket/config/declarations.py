@@ -35,6 +35,7 @@ from rucket.service.declarations.plan import (
     DeclaredGroup,
     DeclaredPolicy,
     DeclaredUser,
+    generated_rule_id,
 )
 from rucket.service.identity.iam_validation import identity_document
 from rucket.service.identity.principals import BUILT_IN_PREFIX
@@ -239,9 +240,8 @@ def _object_lock(bucket: BucketDeclaration) -> bytes:
 
 def _lifecycle(document: dict[str, Any], settings: Settings) -> bytes:
     classes = declared_buckets.storage_classes(settings.storage.archive_classes)
-    # All nodes must store the same document, so the IDs are not random.
     rules = [
-        msgspec.structs.replace(rule, id=rule.id or f"declared-{number}")
+        msgspec.structs.replace(rule, id=rule.id or generated_rule_id(number))
         for number, rule in enumerate(
             declared_buckets.read_lifecycle(document, classes).rule, start=1
         )

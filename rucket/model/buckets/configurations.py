@@ -12,7 +12,7 @@ Source: the data types of the same names in the S3 API Reference.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -415,8 +415,14 @@ def decode_configuration[T: Configuration](kind: type[T], stored: bytes) -> T:
     return found
 
 
+def plain_configuration(stored: bytes) -> dict[str, Any]:
+    """Like `decode_configuration`, but returns the fields that are set, under their XML names."""
+    fields: dict[str, Any] = _decode.__wrapped__(dict, stored)  # The caller may change the result.
+    return fields
+
+
 @lru_cache(maxsize=_CACHED_MAX)
-def _decode[T: Configuration](kind: type[T], stored: bytes) -> T:
+def _decode[T](kind: type[T], stored: bytes) -> T:
     if stored[:1] != _PREFIX:
         found = stored[0] if stored else 0
         raise UnknownFormatError(f"a {kind.__name__}", found, CONFIGURATION_FORMAT_VERSION)

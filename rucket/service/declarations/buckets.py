@@ -4,29 +4,38 @@ from __future__ import annotations
 
 import json
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rucket.model.buckets.compatibility import compatibility_documents
 from rucket.model.buckets.configurations import (
     ACL,
+    LIFECYCLE,
     OBJECT_LOCK,
     OWNERSHIP,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
+    TAGGING,
     OwnershipControls,
     PublicAccessBlock,
+    Tagging,
     decode_configuration,
     encode_configuration,
     find_configuration,
+    plain_configuration,
 )
 from rucket.model.buckets.suspensions import is_suspended
-from rucket.model.errors import BucketAlreadyOwnedByYou, InvalidArgument
+from rucket.model.errors import (
+    BucketAlreadyOwnedByYou,
+    CorruptionError,
+    InvalidArgument,
+    UnknownFormatError,
+)
 from rucket.model.names import check_bucket_name
 from rucket.policy.access_control_list import AccessControlList, Grant, stored_acl
 from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.authorization.decision import OWNER_ENFORCED
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.declarations.plan import Review, Step
+from rucket.service.declarations.plan import Review, Step, generated_rule_id
 from rucket.service.identity.policy_principals import bind_bucket_policy
 from rucket.service.identity.users import is_user
 from rucket.service.s3.buckets import put_configuration, put_versioning
@@ -40,6 +49,7 @@ from rucket.state.commands import CreateBucket
 from rucket.state.iam.bindings import shown_policy
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
+from rucket.validation.equivalence import is_equivalent
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -101,7 +111,24 @@ def _are_equal(context: ServiceContext, name: str, stored: bytes | None, declare
         with context.index.snapshot() as snapshot:
             stored = shown_policy(snapshot, stored)
         return bool(json.loads(stored) == json.loads(declared))
-    return stored == declared
+    if stored is None or stored == declared or name == "encryption":  # That document is XML.
+        return stored == declared
+    try:
+        wanted, found = (_plain(name, each) for each in (declared, stored))
+    except CorruptionError, UnknownFormatError:
+        return False
+    return wanted == found if name == TAGGING else is_equivalent(wanted, found)
+
+
+def _plain(name: str, document: bytes) -> dict[str, Any]:
+    """Decodes a document, without the order of its tags or the IDs that were generated for it."""
+    if name == TAGGING:
+        return {tag.key: tag.value for tag in decode_configuration(Tagging, document).tag_set.tag}
+    fields = plain_configuration(document)
+    for number, rule in enumerate(fields.get("Rule", ()) if name == LIFECYCLE else (), start=1):
+        if rule.get("ID") == generated_rule_id(number):
+            del rule["ID"]
+    return fields
 
 
 def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) -> str:

@@ -161,6 +161,11 @@ class Review:
     differences: list[str] = field(default_factory=list)
 
 
+def generated_rule_id(number: int) -> str:
+    """Returns the ID for a declared lifecycle rule that has none. All nodes derive the same ID."""
+    return f"declared-{number}"
+
+
 async def catch_up(context: ServiceContext) -> None:
     """Waits until the local index contains every write that the cluster has acknowledged."""
     if context.cluster is not None:

@@ -1,9 +1,12 @@
 """Declared buckets and identities, from the settings to the stored state."""
 
 import asyncio
+import base64
+import hashlib
 import logging
 import tomllib
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +21,7 @@ from rucket.service.commits import store_notes
 from rucket.service.context import ApiBehavior, ServiceContext
 from rucket.service.declarations import startup
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
+from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.plan import Declarations
 from rucket.service.geo.membership.absences import declare_away
 from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
@@ -482,6 +486,43 @@ async def test_a_restart_does_not_restore_a_revoked_acl(sites, defaults, caplog)
 def test_invalid_websites_and_access_settings_are_rejected(setting, reason):
     with pytest.raises(ConfigurationError, match=reason):
         _declared(f'declare.buckets = [{{name = "site", {setting}}}]')
+
+
+_TAGS = "<Tagging><TagSet><Tag><Key>b</Key><Value>{}</Value></Tag>{}</TagSet></Tagging>"
+_TAG = "<Tag><Key>a</Key><Value>1</Value></Tag>"
+_RULE = (
+    "<LifecycleConfiguration><Rule><ID>other</ID><Filter/><Status>Enabled</Status>"
+    "<Expiration><Days>{}</Days></Expiration></Rule></LifecycleConfiguration>"
+)
+
+
+@pytest.mark.parametrize(
+    ("resource", "document", "is_equal"),
+    [
+        ("tagging", _TAGS.format("", _TAG), True),
+        ("tagging", _TAGS.format("2", _TAG), False),
+        ("tagging", _TAGS.format("", ""), False),
+        ("lifecycle", _RULE.format(30), True),
+        ("lifecycle", _RULE.format(3), False),
+    ],
+)
+async def test_an_equivalent_document_matches_as_in_a_stack(sites, resource, document, is_equal):
+    gateway = (await sites.add()).gateway
+    declared = _declared("""
+        [[declare.buckets]]
+        name = "site"
+        tags = {a = "1", b = ""}
+        lifecycle.Rules = [{Status = "Enabled", Filter = {}, Expiration = {Days = 30}}]
+    """)
+    await apply_declarations(gateway, declared)
+
+    digest = {"content-md5": base64.b64encode(hashlib.md5(document.encode()).digest()).decode()}
+    root = Client(make_app(gateway), ROOT)
+    response = await root.request("PUT", f"/site?{resource}", document.encode(), headers=digest)
+
+    assert response.status < 300
+    owner = SimpleNamespace(canonical_id=ROOT.canonical_id)
+    assert (review_bucket(gateway, owner, declared.buckets[0]).differences == []) == is_equal
 
 
 async def test_a_public_policy_is_not_added_without_its_declared_restriction(sites):

@@ -215,3 +215,26 @@ def test_the_overview_is_not_healthy_during_a_rebuild(repair, missing_count, hea
     text = Templates().render(SimpleNamespace(url=str), "operations/status.html", context)
 
     assert re.search("<h2>(.*)</h2>", text)[1] == heading
+
+
+def _problem(summary, severity="warning", cause=""):
+    runbook = {"steps": [f"Fix `{summary}`."], "manual": ""}
+    fields = {"name": "Alert", "description": "", "node": "", "since_ms": None, "runbook": runbook}
+    return fields | {"summary": summary, "severity": severity, "cause": cause}
+
+
+def test_symptoms_fold_under_their_cause_and_maintenance_is_no_failure():
+    def render(state, problems, notices):
+        report = {"state": state, "problems": problems, "notices": notices, "unchecked_nodes": []}
+        page = SimpleNamespace(url=str)
+        return Templates().render(page, "operations/problem_list.html", {"report": report})
+
+    broken = render("degraded", [_problem("cause"), _problem("symptom", cause="cause")], [])
+    planned = render("maintenance", [], [_problem("window", "notice")])
+
+    assert re.findall("<h2[^>]*>(.*)</h2>", broken) == ["cause"]
+    assert ">symptom</li>" in broken
+    assert "<code>cause</code>" in broken
+    assert "<code>symptom</code>" not in broken
+    assert "Planned maintenance is in progress" in planned
+    assert "No problems" not in planned

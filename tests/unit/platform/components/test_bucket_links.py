@@ -69,7 +69,8 @@ def test_pods_get_their_targets_from_a_secret(source_values, destination, url, m
     )
 
     values = chart_values(resources, "eu")
-    (secret,), (kept, variable) = values["extraObjects"], values["extraEnv"]
+    (secret,), (kept, variable, names) = values["extraObjects"], values["extraEnv"]
+    assert "eu" in json.loads(names["value"])["regions"].values()
     monkeypatch.setenv(variable["name"], base64.b64decode(secret["data"]["secret"]).decode())
     (target,) = load_settings(None, {}).replication.targets
     key = _items(resources["Contents us"])["key for copy photos/eu/us"]["secret_access_key"]

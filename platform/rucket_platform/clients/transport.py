@@ -1,17 +1,20 @@
 """Sends signed requests over persistent HTTP connections.
 
-The connection pools of botocore and urllib3 need more CPU time than the whole model. This module
-keeps only the parser that they use, so it accepts the same responses as boto3.
+The connection pools of botocore and urllib3 need more CPU time than the whole model, and so does
+`http.client`. This module therefore handles plain messages itself. It leaves every unusual message
+to `http.client`, so it accepts the same responses as boto3.
 """
 
 from __future__ import annotations
 
+import re
 import select
 import socket
 import threading
 import time
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -20,12 +23,17 @@ from rucket_platform.clients.outbound_proxy import connect_through, proxy_header
 from rucket_platform.clients.retries import IDLE_S_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
+    from io import BufferedReader
 
     from rucket_platform.clients.connection import Connection
 
 _PIECE_BYTES = 128 * 1024
 _BLOCKED_S = 0.1
+_PLAIN_HEADERS = r"((?:[A-Za-z0-9_-]+:[\t -~]*\r\n){0,90})\r\n"
+_PLAIN_REQUEST = re.compile(rf"[A-Z]+ [!-~]+ HTTP/1\.1\r\n{_PLAIN_HEADERS}")
+_PLAIN_RESPONSE = re.compile(rf"HTTP/1\.1 ([2-5][0-9][0-9]) [ -~]*\r\n{_PLAIN_HEADERS}".encode())
+_WITHOUT_BODY = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
 
 
 class NoResponse(Exception):
@@ -59,7 +67,40 @@ class _Link(HTTPConnection):
             if time.monotonic() - started_s > _BLOCKED_S:
                 self._on_progress()
 
-    def read_body(self, response: HTTPResponse) -> bytes:
+    def send_request(self, method: str, target: str, body: Any, headers: dict[str, str]) -> None:
+        """Send a request, with its body in the same packet if that is small."""
+        all_headers = {"accept-encoding": "identity", **headers}
+        lines = "".join([f"{name}: {value}\r\n" for name, value in all_headers.items()])
+        head = f"{method} {target} HTTP/1.1\r\n{lines}\r\n"
+        has_length = "content-length" in headers or (body is None and method not in {"PUT", "POST"})
+        is_plain = _PLAIN_REQUEST.fullmatch(head) and head.count("\n") == len(all_headers) + 2
+        if (
+            is_plain
+            and has_length
+            and isinstance(body, bytes | None)
+            and len(body or b"") <= _PIECE_BYTES
+        ):
+            self.sock.sendall(head.encode() + (body or b""))
+            return
+        # `HTTPConnection` sends only one request unless it also reads the response.
+        sender = _Link(self.host, self.port, self._on_progress)
+        sender.sock = self.sock
+        sender.request(method, target, body, headers)
+
+    def read_reply(self, method: str) -> Reply:
+        """Read a response, and close the connection if the response says so."""
+        with self.sock.makefile("rb") as stream:
+            if reply := _read_plain_reply(stream, method):
+                return reply
+            source: Any = SimpleNamespace(makefile=lambda _: stream)
+            with HTTPResponse(source, method=method) as response:
+                response.begin()
+                body = self._read_body(response)
+        if response.will_close:
+            self.close()
+        return Reply(response.status, _joined(response.getheaders()), body)
+
+    def _read_body(self, response: HTTPResponse) -> bytes:
         pieces = []
         while (response.length or 0) > _PIECE_BYTES and (piece := response.read(_PIECE_BYTES)):
             pieces.append(piece)
@@ -76,6 +117,34 @@ class Reply(NamedTuple):
     status: int
     headers: dict[str, str]
     body: bytes
+
+
+def _read_plain_reply(stream: BufferedReader, method: str) -> Reply | None:
+    """Read a response with ordinary headers and a small body. Otherwise, consume nothing."""
+    if not (head := _PLAIN_RESPONSE.match(stream.peek())):
+        return None
+    status, lines = int(head[1]), head[2].decode().split("\r\n")[:-1]
+    fields = (line.partition(":") for line in lines)
+    headers = _joined([(name, value.lstrip(" \t")) for name, _, value in fields])
+    has_body = method != "HEAD" and status not in _WITHOUT_BODY
+    length = headers.get("content-length", "") if has_body else "0"
+    is_persistent = headers.get("connection", "keep-alive").lower() == "keep-alive"
+    if "transfer-encoding" in headers or not (is_persistent and length.isdecimal()):
+        return None
+    if len(length) > 9 or int(length) > _PIECE_BYTES:
+        return None
+    stream.read(head.end())
+    if len(body := stream.read(int(length))) < int(length):
+        raise IncompleteRead(body)
+    return Reply(status, headers, body)
+
+
+def _joined(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
+    found: dict[str, str] = {}
+    for name, value in headers:
+        key = name.lower()
+        found[key] = f"{found[key]}, {value}" if key in found else value
+    return found
 
 
 class Transport:
@@ -205,17 +274,12 @@ class Transport:
         headers = {"host": self._url.netloc, **self._headers, **request.headers}
         is_sent = True
         try:
-            link.request(request.method, target, request.body, headers)
+            link.send_request(request.method, target, request.body, headers)
         except TimeoutError:
             raise
         except OSError:
             is_sent = False  # The server may have sent an error before it closed the connection.
-        with link.getresponse() as response:
-            body = link.read_body(response)
+        reply = link.read_reply(request.method)
         if not is_sent:
             link.close()
-        found: dict[str, str] = {}
-        for name, value in response.getheaders():
-            key = name.lower()
-            found[key] = f"{found[key]}, {value}" if key in found else value
-        return Reply(response.status, found, body)
+        return reply

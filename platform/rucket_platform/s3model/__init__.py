@@ -13,6 +13,7 @@ protections      the fixed programs that check protections
 means            the user's options for checking protections
 sites            finds out whether a store has virtual-hosted addresses and a second account
 random_programs  generates programs from a seed
+parallel         calls functions concurrently, and reuses its threads
 execution        runs one program against the store and the model
 shrinking        reduces a program that shows a difference
 scripts          writes the reduced program as a boto3 script

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.s3model import sites
 from rucket_platform.s3model.client import Stopped
-from rucket_platform.s3model.execution import Execution, in_parallel, settling_pauses_s
+from rucket_platform.s3model.execution import Execution, settling_pauses_s
 from rucket_platform.s3model.model.state import Bucket, Site
+from rucket_platform.s3model.parallel import in_parallel
 from rucket_platform.s3model.shrinking import shrink
 from rucket_platform.s3model.steps import Needs, Step, Together
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import threading
 import time
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,6 +16,7 @@ from rucket_platform.s3model.client import Stopped
 from rucket_platform.s3model.model.exchange import Call, Difference, Exchange, UnknownState
 from rucket_platform.s3model.model.refusals import Witness
 from rucket_platform.s3model.model.rules import ALIASED_RULES
+from rucket_platform.s3model.parallel import in_parallel
 from rucket_platform.s3model.steps import (
     Audit,
     Pause,
@@ -55,32 +55,6 @@ def settling_pauses_s(client: Client) -> list[float]:
     default_s = _AMAZON_PROPAGATION_S if client.is_amazon else _PROPAGATION_S
     limit_s = client.means.propagation_s or default_s
     return [*(one for one in (2 * _PROPAGATION_S, 6 * _PROPAGATION_S) if one < limit_s), limit_s]
-
-
-def in_parallel[Value](functions: Sequence[Callable[[], Value]], width: int) -> list[Value]:
-    """Call functions in daemon threads, which a server that hangs cannot keep alive."""
-    if len(functions) == 1:
-        return [functions[0]()]
-    # Futures would wake the caller after every function, which costs a thread switch each time.
-    values: dict[int, Value] = {}
-    errors: dict[int, Exception] = {}
-    pending = iter(list(enumerate(functions)))
-
-    def work() -> None:
-        for number, function in pending:
-            try:
-                values[number] = function()
-            except Exception as error:  # noqa: BLE001 -- the caller raises it again
-                errors[number] = error
-
-    threads = [threading.Thread(target=work, daemon=True) for _ in functions[:width]]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    if errors:
-        raise errors[min(errors)]
-    return [values[number] for number in range(len(functions))]
 
 
 @dataclass(frozen=True, slots=True)

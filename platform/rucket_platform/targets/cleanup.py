@@ -84,8 +84,10 @@ def try_remove_bucket(connection: Connection, bucket: str, progress: Progress) -
     return text
 
 
-def unprotect(client: S3Client, bucket: str) -> None:
+def unprotect(client: S3Client, bucket: str) -> bool:
     """Make one of the run's own buckets private, and delete its legal holds and contents.
+
+    Returns whether the store has confirmed the deletion of all contents.
 
     Raises:
         StillLocked: A retention or a legal hold protects a version. The message says until when.
@@ -98,7 +100,7 @@ def unprotect(client: S3Client, bucket: str) -> None:
             client.put_bucket_acl(Bucket=bucket, ACL="private")
         with suppress(ResourceRefused):
             empty_bucket(client, bucket)
-            return
+            return True
         dates, holds = [], []
         for page in pages_of(client, "list_object_versions", Bucket=bucket):
             for one in page.get("Versions", ()):
@@ -117,6 +119,7 @@ def unprotect(client: S3Client, bucket: str) -> None:
         ends += ["their legal holds are removed"] if "ON" in holds else []
         if ends:
             raise StillLocked(f"it has versions that are locked until {' and until '.join(ends)}")
+    return False
 
 
 def remove_protected_bucket(

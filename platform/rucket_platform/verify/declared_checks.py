@@ -13,9 +13,9 @@ from rucket_platform.clients.bucket_state import observe
 from rucket_platform.clients.listings import keys_of
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.invocation import command
-from rucket_platform.provider.resource_kind import changed
 from rucket_platform.verify.node_checks import require_running_job
 from rucket_platform.verify.results import Area, Check, CheckEnded, Evidence, Status, require
+lazy from rucket_platform.provider.resource_kind import changed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,13 +15,13 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.clients.retries import Cause, cause_of
 from rucket_platform.errors import TargetError
-from rucket_platform.stacks.status import format_size
-from rucket_platform.substrates.pods import SETTINGS, is_ready, problem_of
 from rucket_platform.targets.endpoint_check import WrongEndpoint
 from rucket_platform.targets.product import identify
 from rucket_platform.targets.reachability import checked_target
 from rucket_platform.verify.results import CheckEnded, Evidence, Status, require
 from rucket_platform.verify.runner import explain
+lazy from rucket_platform.stacks.status import format_size
+lazy from rucket_platform.substrates.pods import SETTINGS, is_ready, problem_of
 
 if TYPE_CHECKING:
     from rucket_platform.clients.admin import BlobLocation

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import math
 import time
 from dataclasses import dataclass, field
@@ -17,7 +18,6 @@ from rucket_platform.verify.client_checks import check_retries, check_sdk_checks
 from rucket_platform.verify.declared_checks import DeclaredChecks
 from rucket_platform.verify.guarantees.grading import PATIENCE_S, Grading, GuaranteeChecks
 from rucket_platform.verify.guarantees.trials import Permit
-from rucket_platform.verify.health_checks import health_checks
 from rucket_platform.verify.kit_checks import Suite, check_conformance, check_load
 from rucket_platform.verify.replication_checks import Direction
 from rucket_platform.verify.requirements import Requirements
@@ -26,6 +26,7 @@ from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.s3_checks import Limits, S3Checks
 from rucket_platform.verify.scratch import Scratch
 from rucket_platform.verify.time_limits import time_limits
+lazy from rucket_platform.verify.health_checks import health_checks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
 
 # An unresponsive store is unlikely to recover during the cleanup.
 _SILENT_CLEANUP_IDLE_S = 10
+# The model keeps every response, so frequent collections would find almost nothing.
+_COLLECTOR_THRESHOLD = 50_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,8 @@ class Verification:
         # After `kill -9`, this line may be the only record of the names.
         self._progress.log(names)
         cleanup = partial(Result, Area.CLEANUP, "", "Temporary data")
+        thresholds = gc.get_threshold()
+        gc.set_threshold(_COLLECTOR_THRESHOLD)
         try:
             try:
                 self._run_phases(started_s + self._times.checks_s)
@@ -139,6 +144,8 @@ class Verification:
             self.is_interrupted = True
             evidence = Evidence("The run was interrupted.", Status.UNCHECKED)
             runner.results.append(Result(Area.CLEANUP, "", "End of the run", evidence))
+        finally:
+            gc.set_threshold(*thresholds)
         return runner.results
 
     def _clean_up(self) -> Evidence:
@@ -272,4 +279,5 @@ class Verification:
             yield check(f"Backlog for {destination.name}", direction.check_backlog)
             yield check(f"Delivery to {destination.name}", direction.check_delivery)
         yield from DeclaredChecks(subject, scratch, runner, timeout_s).checks()
-        yield from health_checks(subject, runner, timeout_s)
+        if subject.is_stack:
+            yield from health_checks(subject, runner, timeout_s)

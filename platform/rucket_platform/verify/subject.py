@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import StackError, ToolError
 from rucket_platform.invocation import command
-from rucket_platform.provider.engine.stack_state import plaintext
-from rucket_platform.provider.hosts.host_node import HostNodeKind
-from rucket_platform.provider.regions.helm_release import HelmReleaseKind
-from rucket_platform.provider.regions.node import NodeKind
-from rucket_platform.provider.regions.replication import ReplicationKind
-from rucket_platform.provider.services.endpoint import EndpointKind
-from rucket_platform.stacks.automation import Engine
-from rucket_platform.stacks.declared_buckets import DeclaredBucket, declared_buckets
-from rucket_platform.stacks.outputs import read_outputs
-from rucket_platform.stacks.workspace import open_workspace
-from rucket_platform.targets.stack import target_of
-from rucket_platform.tools.install import installed_tools
 from rucket_platform.verify.results import CheckEnded, Status
+lazy from rucket_platform.provider.engine.stack_state import plaintext
+lazy from rucket_platform.provider.hosts.host_node import HostNodeKind
+lazy from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+lazy from rucket_platform.provider.regions.node import NodeKind
+lazy from rucket_platform.provider.regions.replication import ReplicationKind
+lazy from rucket_platform.provider.services.endpoint import EndpointKind
+lazy from rucket_platform.stacks.automation import Engine
+lazy from rucket_platform.stacks.declared_buckets import DeclaredBucket, declared_buckets
+lazy from rucket_platform.stacks.outputs import read_outputs
+lazy from rucket_platform.stacks.workspace import open_workspace
+lazy from rucket_platform.targets.stack import target_of
+lazy from rucket_platform.tools.install import installed_tools
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -1,6 +1,7 @@
 """The model's HTTP connections, against a server that sends prepared bytes."""
 
 import queue
+import random
 import socket
 import ssl
 import threading
@@ -50,9 +51,11 @@ def serve():
         connection = adapt(Connection(url, "", "", ""))
         transport = cleanup.enter_context(closing(Transport(connection, timeout_s)))
 
-        def send(method="GET", body=None):
+        def send(method="GET", body=None, headers=None):
             url = f"{connection.endpoint}/b/a/..//k?x"
-            return transport.send(SimpleNamespace(method=method, url=url, headers={}, body=body))
+            return transport.send(
+                SimpleNamespace(method=method, url=url, headers=headers or {}, body=body)
+            )
 
         return SimpleNamespace(send=send, heads=heads, closed=closed)
 
@@ -104,6 +107,49 @@ def test_repeated_headers_are_joined_and_an_encoded_body_stays_encoded(serve):
 def test_an_incomplete_response_is_reported_without_a_retry(serve, response, problem):
     with pytest.raises(NoResponse, match=problem):
         serve([response]).send()
+
+
+def test_every_response_is_read_as_http_client_reads_it(serve, monkeypatch):
+    choose = random.Random(1).choice
+    starts = [b"HTTP/1.1 200 OK", b"HTTP/1.1 404 ", b"HTTP/1.1 204 No", b"HTTP/1.0 200 OK"]
+    lengths = [b"Content-Length: 2", b"content-length:2 ", b"Content-Length: 3", b"A: -2"]
+    fields = [
+        *(
+            b"X-A:",
+            b"X-A: \t b ",
+            b"x-a: c:d",
+            b"X-B: \xe4",
+            b" folded",
+            b"X C: d",
+            b"X-D: e\nF: g",
+        ),
+        *(b"Connection: close", b"Connection: Keep-Alive", b"Transfer-Encoding: chunked", *lengths),
+    ]
+    responses = [
+        b"\r\n".join([choose(starts), choose(fields), choose(lengths), choose(fields), b"", b"ok"])
+        for _ in range(300)
+    ]
+
+    def read_all():
+        server = serve(*([response] for response in responses))
+        for number in range(len(responses)):
+            try:
+                yield server.send("GET" if number % 5 else "HEAD")
+            except NoResponse as error:
+                yield str(error)
+            server.closed.get(timeout=60)
+
+    replies = list(read_all())
+    monkeypatch.setattr("rucket_platform.clients.transport._read_plain_reply", lambda *_: None)
+
+    assert replies == list(read_all())
+
+
+def test_a_line_break_in_a_header_cannot_add_another_header(serve):
+    server = serve([b""])
+
+    with pytest.raises(NoResponse, match="could not be sent"):
+        server.send(headers={"x-a": "b\r\nx-c: d"})
 
 
 def test_a_server_that_does_not_respond_causes_a_timeout(serve):

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.iam import IamClient
 from tests.verify.distant_sites import ALLOW_ALL, distant_rucket
 
@@ -17,6 +18,7 @@ def assert_nothing_remains(sites):
     for connection in sites.connections:
         with IamClient(connection) as iam:
             assert not iam.call("list_users")["Users"]
+        assert AdminClient(connection).geo_status().conflict_count == 0
 
 
 def test_the_current_code_keeps_every_guarantee_that_healthy_links_can_show(tmp_path):

@@ -29,6 +29,7 @@ from rucket_platform.s3model.guards import COMPLIANCE_S
 from rucket_platform.targets.cleanup import StillLocked, remove_prefix, unprotect
 from rucket_platform.targets.target import Account
 from rucket_platform.targets.versioning import enable_versioning
+from rucket_platform.verify.conflicts import erase_conflicts
 from rucket_platform.verify.existing_bucket import ExistingBucket
 from rucket_platform.verify.requirements import Requirements
 from rucket_platform.verify.results import CheckEnded, Evidence, Status
@@ -268,7 +269,20 @@ class Scratch:
         )
         witness = "Every region" if self._subject.sites else "The store"
         text = f"The run deleted its {counts}. {witness} confirmed the deletion."
+        if reason := self._erase_conflicts({item.name for item in items}):
+            text += f" The conflicts of its buckets may remain until they expire: {reason}."
+            # The key of an endpoint needs no access to the admin API.
+            return Evidence(text, Status.WARNING if self._subject.is_stack else Status.PASSED)
         return Evidence(text, brief=f"{counts} deleted, nothing left")
+
+    def _erase_conflicts(self, names: set[str]) -> str:
+        sites = [site for site in self._subject.sites if site.responding]
+        is_rucket = any(site.target.product.startswith("Rucket") for site in sites)
+        if not (sites and (self._subject.is_stack or is_rucket)):
+            return ""
+        erasure = in_background(partial(erase_conflicts, sites, names, self._cleanup.note_progress))
+        self._cleanup.wait([erasure], self._must_give_up)
+        return erasure.result() if erasure.done() else "the erasure timed out"
 
     def _must_give_up(self) -> bool:
         return self._cleanup.is_silent() or self._cleanup.now_s() >= _CLEANUP_S_MAX
@@ -385,8 +399,10 @@ class Scratch:
             return
         if item.kind == "bucket":
             buckets = self._buckets(connection)
-            if item.name in self._protected:
-                unprotect(buckets.client, item.name)
+            if item.name in self._protected and unprotect(buckets.client, item.name):
+                with suppress(ResourceRefused):  # The bucket normally needs no second emptying.
+                    buckets.delete(item.name, force=False)
+                    return
             buckets.delete(item.name, force=True)
             return
         admin, key = AdminClient(connection), self._isolated_keys.get(item.name)

@@ -12,7 +12,7 @@ from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.state.commands import ForgetHistory, ForgottenRow
-from rucket.state.rows import CONFLICT, ordered, prefix_end
+from rucket.state.rows import CONFLICT, find_bucket, ordered, prefix_end
 from rucket.state.versions.tombstones import history_key
 from rucket.state.versions.version_removal import Overwrite, lock_refusal
 
@@ -130,7 +130,11 @@ async def _request_page(
 
 
 async def erase_page(context: ServiceContext, request: ErasureRequest) -> ErasureReply:
-    """Erases the unlocked hidden versions in one page of this region's conflicts."""
+    """Erases the unlocked hidden versions in one page of this region's conflicts.
+
+    If the bucket has been deleted, the records of its other conflicts describe nothing any more.
+    They are removed too, but not counted.
+    """
     if context.cluster is not None:
         await context.cluster.read_barrier()
     grounds = Overwrite(context.clock.wall_ms())
@@ -140,14 +144,16 @@ async def erase_page(context: ServiceContext, request: ErasureRequest) -> Erasur
         prefix = history_key(name, request.key) if request.key else ordered(name)
         start = max(prefix, request.after + b"\0")
         rows = snapshot.scan(Table.CONFLICTS, start, prefix_end(prefix), _ROWS_PER_PAGE)
-        hidden = {key: each for key, value in rows if (each := CONFLICT.decode(value)).is_hidden}
+        is_deleted = find_bucket(snapshot, name) is None
+        conflicts = ((key, CONFLICT.decode(value)) for key, value in rows)
+        chosen = {key: each for key, each in conflicts if each.is_hidden or is_deleted}
         unlocked = {
             key: each
-            for key, each in hidden.items()
-            if lock_refusal(snapshot, each.metadata, None, grounds) is None
+            for key, each in chosen.items()
+            if not each.is_hidden or lock_refusal(snapshot, each.metadata, None, grounds) is None
         }
         last = rows[-1][0] if len(rows) == _ROWS_PER_PAGE else b""
-        return unlocked, len(hidden) - len(unlocked), last
+        return unlocked, len(chosen) - len(unlocked), last
 
     erased, locked_count, last = await context.index.query(read)
     if erased and not request.is_preview:
@@ -157,5 +163,5 @@ async def erase_page(context: ServiceContext, request: ErasureRequest) -> Erasur
         # A version may have been locked in the meantime, in which case `apply` has kept it.
         remaining, locked_count, _ = await context.index.query(read)
         erased = {key: each for key, each in erased.items() if key not in remaining}
-    size_bytes = sum(each.metadata.size_bytes for each in erased.values())
-    return ErasureReply(len(erased), size_bytes, locked_count, last)
+    sizes_bytes = [each.metadata.size_bytes for each in erased.values() if each.is_hidden]
+    return ErasureReply(len(sizes_bytes), sum(sizes_bytes), locked_count, last)

@@ -101,6 +101,7 @@ nav:
   - Test kits:
       - Test a store:
           - guides/verify.md
+          - guides/gate.md
           - guides/canary.md
           - guides/load-tests.md
           - guides/conformance.md

@@ -3,27 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import os
-import secrets
 import sys
-import time
-from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.console import Console
 
 from conformance.compatibility import render_page
-from conformance.configuration import (
-    KMS_KEY_IDS,
-    account_sets,
-    required_users,
-    single_account_set,
-    with_owner_details,
-)
 from conformance.errors import ResultsError, SuiteError
-from conformance.execution import RunOptions, run_tests
 from conformance.expectations import (
     check_run,
     initial_expectations,
@@ -32,25 +19,22 @@ from conformance.expectations import (
     to_toml,
 )
 from conformance.exploration import add_command as add_exploration
-from conformance.prerequisites import needs_dedicated_accounts, needs_test_server
+from conformance.measurement import add_run_options, chosen_tests, measure
 from conformance.presentation import breakdown, comparison_report, report_files, score_lines
 from conformance.results import FILE_NAME, Run, read_run
-from conformance.selection import Selection, selected_tests
-from conformance.suite import COMMIT, cached_suite, prepare_suite
+from conformance.suite import UPSTREAM, cache_suite, cached_suite, prepare_suite
 from conformance.verdict import run_verdict
-from rucket_platform.command_line import positive_int, run_command
+from rucket_platform.command_line import run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
-from rucket_platform.targets.capabilities import Capability, probe
-from rucket_platform.targets.selection import add_options, selected_target
+from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from conformance.expectations import GateResult
-    from conformance.selection import ListedTest
 
 _DEFAULT_REPORT = Path("dist/conformance")
 _DEFAULT_COMPARISON = Path("dist/conformance-comparison")
@@ -78,61 +62,12 @@ def _run(options: argparse.Namespace) -> int:
     console = Console(stderr=True)
     progress = Progress(console)
     check_folder(options.report, (options.expectations, options.previous, *options.trend))
-    tests = _chosen_tests(options)
+    tests = chosen_tests(options)
     expectations = read_expectations(options.expectations) if options.expectations else None
     previous = read_run(options.previous) if options.previous else None
     trend = [read_run(path) for path in options.trend]
     suite = prepare_suite(str(source), progress)
-    if not suite.is_pinned:
-        progress.log(
-            f"the s3-tests checkout is at commit {suite.commit[:12]}, but Rucket's test lists "
-            f"are based on commit {COMMIT}"
-        )
-    started = datetime.now(UTC).isoformat(timespec="seconds")
-    started_s = time.monotonic()
-    # Throwaway keys for the suite's encryption tests.
-    settings: dict[str, dict[str, str | int | bool | list[str]]] = {
-        "server": {"aws_bucket_defaults": False},  # The suite expects S3's defaults before 2023.
-        "storage.encryption": {
-            "master_key": secrets.token_hex(32),
-            "kms_keys": [f"{name}:{secrets.token_hex(32)}" for name in KMS_KEY_IDS],
-            "customer_keys_without_tls": True,
-        },
-        "storage.lifecycle": {"day_s": options.lifecycle_day_s, "interval_s": 1},
-    }
-    if options.compress:
-        settings["storage.compression"] = {"enabled": True, "compress_encrypted": True}
-    users = required_users(options.workers)
-    with selected_target(options, progress, settings=settings, users=users) as server:
-        target = with_owner_details(server)
-        if options.single_account:
-            target = replace(target, accounts=single_account_set(target.accounts[0]))
-        main_account = account_sets(target.accounts)[0]["main"]
-        findings = tuple(probe(target.connection(main_account), Capability, progress).values())
-        is_external = options.endpoint is not None or options.stack is not None
-        run_options = RunOptions(
-            options.workers,
-            options.test_timeout_s,
-            options.lifecycle_day_s,
-            undoes_bucket_defaults=is_external and target.product.startswith("Rucket"),
-        )
-        title = f"{len(tests)} tests against {target.name}"
-        with progress.step(title, typical_duration=_estimated_duration(len(tests))) as show_status:
-            results = run_tests(
-                suite,
-                target,
-                tests,
-                run_options,
-                lambda finished, passed: show_status(
-                    f"{finished} of {len(tests)} finished, {passed} passed"
-                ),
-                progress,
-            )
-        name = target.name
-    duration_s = round(time.monotonic() - started_s, 1)
-    run = Run(
-        name, options.select, suite.commit, started, duration_s, results, target.product, findings
-    )
+    run = measure(suite, tests, options, progress)
     gate_result = check_run(run, expectations) if expectations is not None else None
     # Print the result first, in case writing the report fails.
     exit_code = _print_result(run, gate_result, allow_skips=options.allow_skips)
@@ -142,32 +77,15 @@ def _run(options: argparse.Namespace) -> int:
     return exit_code
 
 
-def _chosen_tests(options: argparse.Namespace) -> list[ListedTest]:
-    tests = [
-        test
-        for test in selected_tests(options.select)
-        if (options.match or "") in test.node_id
-        and not (options.stock_settings and needs_test_server(test))
-        and not (options.single_account and needs_dedicated_accounts(test))
-    ]
-    if not tests:
-        raise SuiteError(
-            f"the options select no test of {options.select}. --match takes one part of a test's "
-            "name, not an expression, and --stock-settings and --single-account omit tests."
-        )
-    return tests[:: options.every]
-
-
-def _estimated_duration(count: int) -> str:
-    """Estimate how long `count` tests will take, assuming ten minutes for the D1 test set."""
-    return f"{max(1, round(count / 74))} min"
-
-
 def _print_result(run: Run, gate_result: GateResult | None, *, allow_skips: bool) -> int:
     for finding in run.findings:
         if not finding.works:
             print(finding)
-    if gate_result is not None:
+    if gate_result is None:
+        for result in run.results:
+            if not result.has_passed:
+                print(one_line(f"{result.category}: {result.node_id}: {result.cause}"))
+    else:
         for name in gate_result.regressions:
             print(f"regression: {name}: {run.by_id[name].cause}")
         for name in gate_result.unexpected_passes:
@@ -223,12 +141,18 @@ def _write_page(options: argparse.Namespace) -> int:
     return 0
 
 
+def _prepare(options: argparse.Namespace) -> int:
+    source = options.suite or cached_suite() or UPSTREAM
+    directory = cache_suite(prepare_suite(str(source), Progress(Console(stderr=True))))
+    print(f"The suite is in {directory}. Runs now need neither --suite nor a network.")
+    return 0
+
+
 def _print_cached_suite(_: argparse.Namespace) -> int:
     directory = cached_suite()
     if directory is None:
         print(
-            "The test suite is not cached yet. Run the tests once with `--suite GIT_URL` to "
-            "download it.",
+            "The test suite is not cached yet. Download it with `rucketctl conformance prepare`.",
             file=sys.stderr,
         )
         return 1
@@ -248,15 +172,6 @@ def _parser() -> argparse.ArgumentParser:
         metavar="PATH|GIT_URL",
         default="",
         help="a checkout or the Git URL of ceph/s3-tests (default: the cached checkout, if any)",
-    )
-    run.add_argument("--select", type=Selection, choices=list(Selection), default=Selection.D1)
-    run.add_argument("--match", metavar="TEXT", help="run only the tests whose id contains TEXT")
-    run.add_argument(
-        "--every",
-        metavar="N",
-        type=positive_int,
-        default=1,
-        help="run only every Nth test, for a quick check",
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
     run.add_argument(
@@ -282,38 +197,18 @@ def _parser() -> argparse.ArgumentParser:
         default=[],
         help="report directories of earlier runs to show as a trend, oldest first",
     )
-    run.add_argument("--workers", type=positive_int, default=2 * (os.cpu_count() or 1))
-    run.add_argument("--test-timeout-s", type=positive_int, default=120)
-    run.add_argument(
-        "--lifecycle-day-s",
-        type=positive_int,
-        default=2,
-        help=(
-            "number of seconds that the server treats as one day in lifecycle rules. Must "
-            "match its storage.lifecycle.day_s setting"
-        ),
-    )
-    run.add_argument(
-        "--single-account",
-        action="store_true",
-        help="use only the first account, and omit the tests that need other accounts",
-    )
-    run.add_argument(
-        "--stock-settings",
-        action="store_true",
-        help="omit the tests that need encryption keys, short lifecycle days, additional storage "
-        "classes or fixed bucket names",
-    )
-    run.add_argument(
-        "--compress",
-        action="store_true",
-        help="make the local server compress all objects, including those with SSE-S3",
-    )
-    add_options(run)
+    add_run_options(run)
     add_exploration(
         commands.add_parser(
             "explore", help="compare a server with the model of S3, with no download"
         )
+    )
+    prepare = commands.add_parser(
+        "prepare", help="download the suite and its packages for later runs"
+    )
+    prepare.set_defaults(run=_prepare)
+    prepare.add_argument(
+        "--suite", metavar="PATH|GIT_URL", help=f"a checkout or a Git URL (default: {UPSTREAM})"
     )
     cached = commands.add_parser("cached-suite", help="print the path of the cached suite")
     cached.set_defaults(run=_print_cached_suite)

@@ -26,6 +26,7 @@ from rucket_platform.errors import UnreadableFile
 from rucket_platform.settings_file.text_file import read_toml
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
     from conformance.results import Run
@@ -154,29 +155,32 @@ def remove_passing_tests(run: Run, expectations: Expectations) -> Expectations:
 
 def initial_expectations(run: Run) -> Expectations:
     """Create initial expectations from a run, grouping the failures by their reported cause."""
+    causes = {result.node_id: result.cause for result in run.results if not result.has_passed}
+    return Expectations(run.selection, len(causes), grouped_by_cause(causes))
+
+
+def grouped_by_cause(causes: Mapping[str, str]) -> tuple[KnownFailures, ...]:
+    """Group tests by their causes, with the most frequent cause first."""
     groups: dict[str, list[str]] = {}
-    for result in run.results:
-        if not result.has_passed:
-            groups.setdefault(result.cause, []).append(result.node_id)
-    known = tuple(
+    for test, cause in causes.items():
+        groups.setdefault(cause, []).append(test)
+    return tuple(
         KnownFailures(cause, tuple(tests))
         for cause, tests in sorted(groups.items(), key=lambda item: (-len(item[1]), item[0]))
     )
-    count = sum(len(group.tests) for group in known)
-    return Expectations(run.selection, count, known)
 
 
 def to_toml(expectations: Expectations) -> str:
     """Serialize the expectations as TOML."""
-    # A JSON string is a valid TOML basic string, except that TOML requires DEL to be escaped.
     blocks = [
         f"selection = {json.dumps(expectations.selection)}\ncount_max = {expectations.count_max}\n"
     ]
     for group in expectations.known:
-        tests = "".join(f"    {_toml_string(test)},\n" for test in group.tests)
-        blocks.append(f"[[known]]\ncause = {_toml_string(group.cause)}\ntests = [\n{tests}]\n")
+        tests = "".join(f"    {toml_string(test)},\n" for test in group.tests)
+        blocks.append(f"[[known]]\ncause = {toml_string(group.cause)}\ntests = [\n{tests}]\n")
     return "\n".join(blocks)
 
 
-def _toml_string(text: str) -> str:
+def toml_string(text: str) -> str:
+    """Quote a text. A JSON string is valid TOML, except that TOML requires DEL to be escaped."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

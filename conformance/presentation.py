@@ -142,13 +142,17 @@ def _report(
     previous: Run | None,
     trend: Sequence[Run],
 ) -> Report:
-    sections = [_overview(run), _causes(run)]
+    sections = [_causes(run), _overview(run)]
     if run.findings:
         table = capability_table({finding.capability: finding for finding in run.findings})
-        sections.insert(0, Section("Capabilities", (table,)))
+        sections.append(Section("Capabilities", (table,)))
     scores = "; ".join(score_lines(run))
     if gate_result is not None:
-        sections.insert(0, _gate(gate_result))
+        sections.insert(0, _gate(run, gate_result))
+    elif wrong := [result for result in run.results if result.category == "wrong"]:
+        rows = tuple((result.node_id.rpartition("::")[2], result.cause) for result in wrong)
+        table = Table("", ("test", "cause"), rows, frozenset(range(len(rows))))
+        sections.insert(0, Section("Wrong responses", (table,)))
     if previous is not None:
         title = f"Since {previous.started}"
         sections.append(Section(title, _difference_blocks(previous, run)))
@@ -172,10 +176,14 @@ def _report(
     )
 
 
-def _gate(gate_result: GateResult) -> Section:
+def _gate(run: Run, gate_result: GateResult) -> Section:
     if gate_result.passed:
         return Section("Gate", (Text("There are no regressions and no unexpected passes."),))
-    rows = [(name, "fails, but is not listed as failing") for name in gate_result.regressions]
+    results = run.by_id
+    rows = [
+        (name, f"fails, but is not listed as failing: {results[name].cause}")
+        for name in gate_result.regressions
+    ]
     rows += [(name, "passes, but is listed as failing") for name in gate_result.unexpected_passes]
     table = Table(
         "", ("test", "result"), tuple(rows), frozenset(range(len(gate_result.regressions)))

@@ -11,6 +11,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass
 from importlib.resources import files
 from pathlib import Path
@@ -22,12 +23,14 @@ from rucket_platform.tools.build_process import run_build
 if TYPE_CHECKING:
     from rucket_platform.tools.progress import Progress
 
+UPSTREAM = "https://github.com/ceph/s3-tests"
 COMMIT = "8f0ae7b4"
 """The upstream commit that lists/classification.csv describes."""
 
 _REMOTE_PREFIXES = ("http://", "https://", "git@", "ssh://", "file://")
 _CLONE_TIMEOUT_S = 600
 _INSTALL_TIMEOUT_S = 900
+_LOG_TAIL_LINES = 4
 _LOCK = "s3-tests.txt"
 
 
@@ -65,6 +68,26 @@ def prepare_suite(source: str, progress: Progress) -> Suite:
             f"(commit {COMMIT}) or its Git URL."
         )
     return Suite(directory.resolve(), _commit_of(directory), _environment(progress))
+
+
+def cache_suite(suite: Suite) -> Path:
+    """Copy a checkout into the user's cache, unless a checkout is already there.
+
+    Raises:
+        SuiteError: The checkout is not at the pinned commit.
+    """
+    directory = _clone_directory()
+    if directory.exists():
+        return directory
+    if not suite.is_pinned:
+        raise SuiteError(
+            f"{suite.directory} is not at commit {COMMIT}, so it was not cached. Check out that "
+            "commit, or pass --suite to each run. The suite's virtual environment is ready."
+        )
+    with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
+        shutil.copytree(suite.directory, Path(staging, "suite"), symlinks=True)
+        Path(staging, "suite").rename(directory)
+    return directory
 
 
 def cached_suite() -> Path | None:
@@ -140,7 +163,7 @@ def _environment(progress: Progress) -> Path:
         _run(
             [
                 *(str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"),
-                *("--require-hashes", "-r", str(requirements)),
+                *("--retries", "1", "--require-hashes", "-r", str(requirements)),
             ]
         )
     (directory / "installed").touch()
@@ -153,4 +176,9 @@ def _run(command: list[str]) -> None:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise SuiteError(f"cannot run {command[0]}: {error}") from error
     if code:
-        raise SuiteError(f"cannot create the suite's virtual environment: {text[-800:]}")
+        lines = text.strip().splitlines()[-_LOG_TAIL_LINES:]
+        raise SuiteError(
+            "cannot create the suite's virtual environment, whose packages come from a package "
+            "index. For a machine without a network, run `rucketctl conformance prepare` when you "
+            "build its image. The last output was:\n" + "\n".join(f"    {line}" for line in lines)
+        )

@@ -3,7 +3,7 @@ description: Start an S3 server for your tests, or gate a job on the behavior of
 
 inputs:
   command:
-    description: start, verify, conformance, load or chaos
+    description: start, verify, gate, conformance, load or chaos
     default: start
   endpoint:
     description: The URL of the store that a gate tests

@@ -25,12 +25,13 @@ from xml.etree import ElementTree as ET
 
 _REPOSITORY = Path(__file__).resolve().parents[3]
 _HOST = "127.0.0.1"
-_GATES = ("verify", "conformance", "load", "chaos")
+_GATES = ("verify", "gate", "conformance", "load", "chaos")
 _VERDICTS = {0: "passed", 1: "failed"}
 _EXIT_UNCHECKED = 2
 _START_TIMEOUT_S = 60
 # GitHub drops a summary that exceeds 1 MiB.
 _ROWS_MAX = 50
+_SUMMARY_LENGTH_MAX = 200_000
 _TEXT_LENGTH_MAX = 500
 
 
@@ -164,6 +165,8 @@ def _gate(name: str, directory: Path) -> int:
     if (report / "junit.xml").exists():
         _set("GITHUB_OUTPUT", {"report": report})
         tables = _result_tables(report / "junit.xml")
+        if name == "gate":
+            tables = [(report / "summary.md").read_text("utf-8")[:_SUMMARY_LENGTH_MAX]]
     elif code == 0:
         raise ActionError(f"`rucketctl {name}` wrote no report, so nothing was checked.")
     output = f"<details><summary>End of the output</summary>{_verbatim(last_lines)}</details>"

@@ -41,11 +41,17 @@ _STACK_COMMANDS = {
     "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
 }
 _QUICK_COMMANDS = ("up", "preview", "status", "logs", "run", "credentials", "outputs")
-_HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
+_HARNESSES = {
+    "conformance": "conformance",
+    "load": "loadtests",
+    "chaos": "chaos",
+    "gate": "conformance.gate",
+}
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
     **_STACK_COMMANDS,
     "verify": "check that a stack or an endpoint works correctly",
+    "gate": "judge checks, conformance tests and a load by one baseline file",
     "watch": "keep checking a stack or an endpoint, and export the results to Prometheus",
     "rehearse": "restore a backup into a scratch server, and read the objects back",
     "image": "build the container image",
@@ -90,7 +96,8 @@ def _dispatch(words: list[str]) -> int:
     name, rest = _parser().parse_args(words[:1] or ["--help"]).command, words[1:]
     if name == "path":
         return _print_path(rest)
-    extra, needed = ("kits", "locust") if name in {"load", "verify"} else ("platform", "pulumi")
+    needs_load = name in {"load", "verify", "gate"}
+    extra, needed = ("kits", "locust") if needs_load else ("platform", "pulumi")
     if name == "proxy":
         extra, needed = "pytest", "aiohttp"
     if find_spec(needed) is None:

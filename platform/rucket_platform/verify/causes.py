@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rucket_platform.s3model.model.rules import harm_rank
@@ -23,6 +23,7 @@ class Cause:
     Attributes:
         results: The affected checks.
         example: The difference that `text` describes, if the cause is a difference.
+        members: The names of all checks or differences, if the title is too short to list them.
     """
 
     status: Status
@@ -30,6 +31,7 @@ class Cause:
     text: str
     results: Sequence[Result]
     example: Difference | None = None
+    members: Sequence[str] = ()
 
 
 def causes_of(results: Sequence[Result]) -> list[Cause]:
@@ -54,10 +56,11 @@ def _messages(results: Sequence[Result]) -> Iterator[Cause]:
         if one.status.needs_attention and not is_covered:
             groups.setdefault((one.status, one.evidence.text), []).append(one)
     for (status, text), same in groups.items():
-        titles = ", ".join(one.title for one in same)
-        yield Cause(
-            status, titles if len(same) <= _NAMES_MAX else f"{len(same)} checks", text, same
-        )
+        titles = [one.title for one in same]
+        if len(same) <= _NAMES_MAX:
+            yield Cause(status, ", ".join(titles), text, same)
+        else:
+            yield Cause(status, f"{len(same)} checks", text, same, members=titles)
 
 
 def _differences(results: Sequence[Result]) -> Iterator[Cause]:
@@ -76,7 +79,8 @@ def _differences(results: Sequence[Result]) -> Iterator[Cause]:
             yield from (_difference(status, name, seen[name]) for name in names)
         else:
             title = f"{pattern} ({_some(dict.fromkeys(name.split('/')[1] for name in names))})"
-            yield _difference(status, title, [one for name in names for one in seen[name]])
+            cause = _difference(status, title, [one for name in names for one in seen[name]])
+            yield replace(cause, members=names)
 
 
 def _pattern(name: str) -> str:
@@ -109,7 +113,8 @@ def _unfinished(results: Sequence[Result]) -> Iterator[Cause]:
     if status is Status.FAILED:
         text += " The requirements file requires an unfinished check to pass."
     title = f"{len(unfinished)} unfinished check{'s' * (len(unfinished) > 1)}"
-    yield Cause(status, title, text, unfinished)
+    members = [one.title for one in unfinished] if len(unfinished) > _NAMES_MAX else []
+    yield Cause(status, title, text, unfinished, members=members)
 
 
 def _some(names: Iterable[str]) -> str:

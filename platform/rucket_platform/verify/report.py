@@ -1,8 +1,10 @@
-"""Presents a run on the terminal, and as HTML, JSON and JUnit files."""
+"""Presents a run on the terminal, and as HTML, JSON, JUnit and Markdown files."""
 
 from __future__ import annotations
 
 import json
+import re
+import textwrap
 from dataclasses import asdict, dataclass
 from importlib.resources import files
 from typing import TYPE_CHECKING
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
 
 _VERDICTS = {ExitCode.PASSED: "Passed", ExitCode.FAILED: "Failed", ExitCode.UNJUDGED: "Incomplete"}
 _EXAMPLE_LENGTH_MAX = 160
+_LINE_LENGTH = 120
+_MARKUP = re.compile(r"[\\`*_\[\]<>|&~$]")
 _OUTCOMES = {
     Status.FAILED: Outcome.FAILED,
     Status.UNCHECKED: Outcome.ERROR,
@@ -39,6 +43,7 @@ class Run:
 
     Attributes:
         unselected: The names of the checks that the user has excluded.
+        baseline: The file by which a gate has judged the run. It explains the accepted results.
     """
 
     subject: Subject
@@ -46,6 +51,13 @@ class Run:
     duration_s: float
     results: Sequence[Result]
     unselected: Sequence[str] = ()
+    baseline: str = ""
+
+    @property
+    def title(self) -> str:
+        """The heading of the report."""
+        kind = "Gate for" if self.baseline else "Verification of"
+        return f"{kind} {'stack ' * self.subject.is_stack}{self.subject.name}"
 
     @property
     def verdict(self) -> str:
@@ -67,7 +79,19 @@ class Run:
     @property
     def causes(self) -> list[Cause]:
         """The distinct causes of the results that need attention, worst first."""
-        return causes_of(self.results)
+        expected = {Status.ACCEPTED, Status.NOT_SUPPORTED} if self.baseline else set()
+        return [cause for cause in causes_of(self.results) if cause.status not in expected]
+
+    @property
+    def unjudged(self) -> list[Result]:
+        """The results that lack evidence, whether or not they keep the run from passing."""
+        return [
+            one
+            for one in self.results
+            if one.status in {Status.UNCHECKED, Status.NOT_APPLICABLE}
+            or one.evidence.is_unfinished
+            or one.grade is Grade.NOT_CHECKED
+        ]
 
 
 def summary_lines(run: Run) -> list[str]:
@@ -75,12 +99,14 @@ def summary_lines(run: Run) -> list[str]:
     lines = [f"{area:<20}{_area_tally(results)}" for area, results in run.areas.items()]
     if run.unselected:
         lines.append(f"{'Not selected':<20}{', '.join(run.unselected)}")
+    if run.unjudged:
+        lines += _wrapped(f"{'Not judged':<20}", ", ".join(one.title for one in run.unjudged))
     if graded := run.areas.get(Area.GUARANTEES):
         lines += ["", *(f"{one.name:<20}{_grade_line(one)}" for one in graded)]
     if causes := run.causes:
-        lines += ["", *map(_line, causes)]
+        lines += ["", *(line for cause in causes for line in _lines(cause))]
     if any(cause.example for cause in causes):
-        lines.append("The report has the rule, the evidence and a script for each difference.")
+        lines.append("The report has a script that reproduces each difference.")
     lines += ["", f"{run.verdict}: {tally(run.results)} in {run.duration_s:.0f} s"]
     # A store's error messages must not send control sequences to the terminal.
     return ["".join(each if each.isprintable() else " " for each in line) for line in lines]
@@ -94,7 +120,8 @@ def report_files(run: Run) -> dict[str, str | bytes]:
             one.title,
             _OUTCOMES.get(one.status, Outcome.SKIPPED),
             one.duration_s,
-            f"{one.status}: {one.evidence.text}",
+            f"{one.status}: {one.evidence.text} {_worst_rule(one)}".rstrip(),
+            "\n".join(map(_paragraph, one.evidence.differences)),
         )
         for one in run.results
     )
@@ -105,7 +132,9 @@ def report_files(run: Run) -> dict[str, str | bytes]:
         "started": run.started.isoformat(timespec="seconds"),
         "duration_s": round(run.duration_s, 1),
         "exit_code": exit_code(run.results),
+        **({"baseline": run.baseline} if run.baseline else {}),
         "not_selected": list(run.unselected),
+        "not_judged": [one.title for one in run.unjudged],
         "checks": [
             {
                 "area": one.area,
@@ -125,6 +154,7 @@ def report_files(run: Run) -> dict[str, str | bytes]:
         "index.html": _page(run),
         "junit.xml": junit_xml(cases),
         "results.json": json.dumps(document, indent=1),
+        "summary.md": _markdown(run),
     }
 
 
@@ -142,12 +172,77 @@ def _grade_line(result: Result) -> str:
     return f"{result.grade}{', ' if reason.startswith('because') else '. '}{reason.rstrip('.')}"
 
 
-def _line(cause: Cause) -> str:
+def _lines(cause: Cause) -> list[str]:
     is_unproven = cause.example and cause.status is Status.WARNING and rule_of(cause.example.name)
     remark = " Amazon's behavior is unknown." if is_unproven else ""
     is_long = cause.example and len(cause.text) > _EXAMPLE_LENGTH_MAX
     text = f"{cause.text[:_EXAMPLE_LENGTH_MAX]}..." if is_long else cause.text
-    return f"{cause.status}: {cause.title}: {text}{remark}"
+    return [
+        f"{cause.status}: {cause.title}: {text}{remark}",
+        *(line for detail in _details(cause) for line in _wrapped("    ", detail)),
+    ]
+
+
+def _details(cause: Cause) -> list[str]:
+    rule = _rule_text(cause.example) if cause.example else ""
+    members = f"Affected: {', '.join(cause.members)}." if cause.members else ""
+    return list(filter(None, (rule, members)))
+
+
+def _wrapped(start: str, text: str) -> list[str]:
+    """Break a text into lines, but keep names and links intact."""
+    return textwrap.wrap(
+        text,
+        _LINE_LENGTH,
+        initial_indent=start,
+        subsequent_indent=" " * len(start),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+
+
+def _rule_text(difference: Difference) -> str:
+    rule = rule_of(difference.name)
+    return f"Rule: {rule.statement} {rule.citation}" if rule else ""
+
+
+def _worst_rule(result: Result) -> str:
+    """Return the rule of the difference that the result's text describes."""
+    described = (one for one in result.evidence.differences if one.text in result.evidence.text)
+    return next(map(_rule_text, described), "")
+
+
+def _paragraph(difference: Difference) -> str:
+    script = f"Script: {difference.script}" if difference.script else ""
+    heading = f"{difference.status}: {difference.name}: {difference.text}"
+    return "\n    ".join(filter(None, (heading, _rule_text(difference), script)))
+
+
+def _markdown(run: Run) -> str:
+    """Return a summary for a pull request or the page of a CI job."""
+    blocks = [
+        f"## {run.verdict}: {_literal(run.title)}",
+        f"{_literal(run.product)}: {tally(run.results)} in {run.duration_s:.0f} s.",
+        "\n".join(
+            f"- **{cause.status.capitalize()}: {_literal(cause.title)}.** "
+            + _literal(" ".join([cause.text, *_details(cause)]))
+            for cause in run.causes
+        ),
+        "| Area | Results |\n|---|---|\n"
+        + "\n".join(f"| {area} | {_area_tally(each)} |" for area, each in run.areas.items()),
+    ]
+    if run.unjudged:
+        items = (f"- {_literal(f'{one.title}: {one.evidence.text}')}" for one in run.unjudged)
+        blocks += ["### Not judged", "\n".join(items)]
+    if run.unselected:
+        blocks.append(f"Not selected: {_literal(', '.join(run.unselected))}.")
+    return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def _literal(text: str) -> str:
+    """Keep a store's messages from becoming markup, or from mentioning a user."""
+    printable = "".join(each if each.isprintable() else " " for each in text)
+    return _MARKUP.sub(r"\\\g<0>", printable).replace("@", "@\N{WORD JOINER}")
 
 
 def _entry(difference: Difference) -> dict[str, str]:

@@ -41,12 +41,14 @@ class Requirements:
     Attributes:
         accepted: The reason for each accepted name, which may be empty.
         only: The checks to run. If it is empty, all checks run.
+        is_recording: Whether the run only records the differences, and thus accepts them all.
     """
 
     required: tuple[str, ...] = ()
     accepted: Mapping[str, str] = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
     only: tuple[str, ...] = ()
+    is_recording: bool = False
 
     def validate(self, checks: Sequence[Check]) -> None:
         """Refuse names that would silently weaken the gate.
@@ -86,7 +88,7 @@ class Requirements:
 
     def status_of(self, name: str) -> Status:
         """Return the outcome of a difference. A rule without evidence can only warn."""
-        if self.accepts(name):
+        if self.is_recording or self.accepts(name):
             return Status.ACCEPTED
         rule = rule_of(name)
         return Status.WARNING if rule and rule.evidence == "none" else Status.FAILED
@@ -144,7 +146,7 @@ class Requirements:
         # A single difference, whose name has a slash, may belong to a check that did not run.
         reviewed = [name for name in self.accepted if not (unselected and "/" in name)]
         unused = [repr(name) for name in reviewed if not _find([name], *names)]
-        if not unused:
+        if self.is_recording or not unused:
             return None
         text = (
             f"The file accepts {', '.join(unused)}, but this run found no such difference. "

@@ -208,8 +208,9 @@ class S3Checks:
             return progress
         failure = replace(self._failure(outcome), is_unfinished=outcome.unfinished_count > 0)
         worst = self._scratch.requirements.status_of(failure.differences[0].name)
-        if worst is Status.WARNING and progress.status in {Status.UNCHECKED, Status.NOT_SUPPORTED}:
-            # A warning must not hide that requests were denied or are not implemented.
+        is_partial = progress.status in {Status.UNCHECKED, Status.NOT_SUPPORTED}
+        if is_partial and worst is not Status.FAILED:
+            # A tolerated difference must not hide that requests were denied or are not implemented.
             return replace(progress, files=failure.files, differences=failure.differences)
         return failure
 
@@ -241,7 +242,8 @@ class S3Checks:
                 self._scripted.add(difference.name)
             if is_new:
                 finding, now_s = outcome.findings[difference.name], time.monotonic()
-                if now_s < deadline_s and not self._scratch.requirements.accepts(difference.name):
+                status = self._scratch.requirements.status_of(difference.name)
+                if now_s < deadline_s and status is not Status.ACCEPTED:
                     self._progress.log(f"shrinking the example of {difference.name}")
                     share_s = (deadline_s - now_s) / (len(found) - number)
                     finding = self._campaign.shrink(finding, now_s + share_s)

@@ -53,6 +53,16 @@ def test_a_regression_shuts_the_gate_in_the_first_line_of_the_report() -> None:
     assert "1 regressions" in str(files["index.html"])
 
 
+def test_a_wrong_test_is_named_before_any_chart() -> None:
+    wrong = Result("s3tests/functional/test_s3.py::test_mine", Outcome.FAILED, 0, "returned 200")
+    run = replace(d1_run(), results=(wrong, *d1_run().results))
+
+    text = str(report_files(run, None, None, ())["index.html"])
+
+    assert "<figure" not in text.partition("Wrong responses</h2>")[2].partition("test_mine")[0]
+    assert text.index("test_mine") < text.index("<figure")
+
+
 def test_without_a_gate_nothing_has_passed_or_failed() -> None:
     """The exit code is 0 as well: the score is what was asked for."""
     text = str(report_files(d1_run(), None, None, [])["index.html"])

@@ -2,7 +2,10 @@
 
 import datetime as dt
 import json
+import re
 import threading
+
+from markdown_it import MarkdownIt
 
 from rucket_platform.s3model.model import rules
 from rucket_platform.targets.target import Account, Target
@@ -72,7 +75,8 @@ def test_many_operations_with_one_difference_share_a_line_but_not_an_entry_of_th
     assert headings(run) == ["failed: anonymous/* (Operation0, Operation1, Operation2 and 3 more)"]
     (check,) = json.loads(files["results.json"])["checks"]
     assert [one["name"] for one in check["differences"]] == names
-    assert all(name in files["index.html"] for name in names)
+    for text in (files["index.html"], files["summary.md"], " ".join(summary_lines(run))):
+        assert all(name in text for name in names)
 
 
 def test_a_long_example_is_shortened_only_on_the_terminal():
@@ -100,6 +104,22 @@ def test_the_report_files_show_the_evidence():
     ]
     assert "test_get_object_range" in files["index.html"]
     assert rules.RULES["list-owner"].url in files["index.html"]
+
+
+def test_the_terminal_and_junit_state_the_rule_of_a_difference():
+    run, rule = run_of(differs("list-owner/List")), rules.RULES["list-owner"]
+
+    for text in (" ".join(summary_lines(run)), report_files(run)["junit.xml"].decode()):
+        assert f"Rule: {rule.statement}" in " ".join(text.split())
+        assert rule.url in text
+
+
+def test_a_message_of_the_store_stays_text_in_the_markdown_summary():
+    message = "<img src=x>\n# [a](b) ![c](d) `e` *f* \\<i> @someone"
+
+    summary = report_files(run_of(Evidence(message, Status.UNCHECKED)))["summary.md"]
+
+    assert not re.search(r"<(img|a|h1|code|em|i)\b|@someone", MarkdownIt().render(summary))
 
 
 def test_all_unfinished_checks_share_one_line():

@@ -1,0 +1,156 @@
+"""The baseline file. It says which parts of the gate run, and what each part must find."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+import msgspec
+
+from conformance.errors import ResultsError
+from conformance.expectations import KnownFailures, toml_string
+from conformance.selection import Selection
+from loadtests.comparison.changes import TOLERANCE_PERCENT
+from rucket_platform.settings_file.text_file import read_toml
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from pathlib import Path
+
+type _Count = Annotated[int, msgspec.Meta(ge=1)]
+type _Name = Annotated[str, msgspec.Meta(pattern=r"\S")]
+
+_BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
+_HEADING = """\
+# The baseline of `rucketctl gate run`. Review it, and replace the generated reasons with your own.
+# `rucketctl gate record` keeps the selection and the reasons, but no comments.
+"""
+_COMMENTS = {
+    "checks.require": "These checks must keep passing, apart from their accepted differences.",
+    "checks.accept": "The store differs from S3 in these ways. Delete a line to make it fail.",
+    "conformance.skip": "These tests do not run.",
+    "conformance.known": "These tests may fail. All other tests must pass.",
+    "load.tolerance_percent": "How much worse a median or the throughput may get.",
+    "load.settings": "The rest of this file was measured. A round without the operation has nan.",
+}
+
+
+class _Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    pass
+
+
+class Checks(_Table, frozen=True):
+    """The checks of `verify`. The names have the same meaning as in a requirements file."""
+
+    only: tuple[_Name, ...] = ()
+    skip: tuple[_Name, ...] = ()
+    require: tuple[_Name, ...] = ()
+    accept: dict[_Name, str] = {}
+
+
+class Tests(_Table, frozen=True):
+    """The tests of s3-tests. The selection has the same meaning as in `conformance run`."""
+
+    select: Selection = Selection.D0
+    match: str = ""
+    every: _Count = 1
+    single_account: bool = True
+    stock_settings: bool = True
+    skip: tuple[str, ...] = ()
+    known: tuple[KnownFailures, ...] = ()
+
+    @property
+    def causes(self) -> dict[str, str]:
+        """The cause of each known failure."""
+        return {test: group.cause for group in self.known for test in group.tests}
+
+
+class Load(_Table, frozen=True):
+    """A load, and the `Spread` of its recorded run.
+
+    Attributes:
+        workload: A profile, or the path of a workload file relative to the baseline.
+    """
+
+    workload: _Name
+    rate: Annotated[float, msgspec.Meta(gt=0)] | None = None
+    concurrency: _Count | None = None
+    duration_s: _Count = 60
+    tolerance_percent: Annotated[float, msgspec.Meta(ge=0, le=10_000)] = TOLERANCE_PERCENT
+    settings: dict[str, str] = {}
+    rounds: dict[str, dict[str, list[float]]] = {}
+
+    def __post_init__(self) -> None:
+        values = (one for each in self.rounds.values() for row in each.values() for one in row)
+        if any(one < 0 or math.isinf(one) for one in values):
+            raise ValueError("a round has a negative or infinite figure")
+
+
+class Baseline(_Table, frozen=True):
+    """The contents of a baseline file. A part that is None does not run.
+
+    Attributes:
+        product: The store that was recorded, for the reader.
+    """
+
+    format: Literal[1]
+    product: str = ""
+    checks: Checks = Checks()
+    conformance: Tests | None = None
+    load: Load | None = None
+
+
+def read_baseline(path: Path) -> Baseline:
+    """Read a baseline file.
+
+    Raises:
+        UnreadableFile: The file is missing, or is not TOML.
+        ResultsError: The file is not a valid baseline.
+    """
+    try:
+        return msgspec.convert(read_toml(path), Baseline)
+    except msgspec.ValidationError as error:
+        raise ResultsError(
+            f"{path} is not a valid baseline: {error}. Correct it, or delete it and run "
+            "`rucketctl gate record`."
+        ) from error
+
+
+def to_toml(baseline: Baseline) -> str:
+    """Serialize a baseline with one name on each line, so that a change is easy to review."""
+    return _HEADING + "".join(f"{line}\n" for line in _lines(msgspec.to_builtins(baseline), ""))
+
+
+def _lines(table: Mapping[str, Any], path: str) -> Iterator[str]:
+    def comment(key: str) -> list[str]:
+        return [f"# {text}"] if (text := _COMMENTS.get(path + key)) else []
+
+    children: dict[str, Any] = {}
+    for key, value in table.items():
+        is_array = isinstance(value, list | tuple)
+        if isinstance(value, dict) or (is_array and value and isinstance(value[0], dict)):
+            children[key] = value
+        elif value is not None:
+            yield from (*comment(key), f"{_key(key)} = {_value(value)}")
+    for key, value in children.items():
+        name, is_table = path + _key(key), isinstance(value, dict)
+        for number, child in enumerate([value] if is_table else value):
+            if not child or not all(isinstance(one, dict) for one in child.values()):
+                yield from ("", *comment(key) * (not number))
+                yield f"[{name}]" if is_table else f"[[{name}]]"
+            yield from _lines(child, f"{name}.")
+
+
+def _key(key: str) -> str:
+    return key if _BARE_KEY.fullmatch(key) else toml_string(key)
+
+
+def _value(value: object) -> str:
+    if isinstance(value, str):
+        return toml_string(value)
+    if not isinstance(value, list | tuple):
+        return str(value).lower()
+    if value and isinstance(value[0], str):
+        return "[\n" + "".join(f"    {_value(one)},\n" for one in value) + "]"
+    return f"[{', '.join(map(_value, value))}]"

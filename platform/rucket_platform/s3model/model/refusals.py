@@ -53,10 +53,17 @@ class Witness:
         paths: list[Path] = [("HTTPStatusCode",)]
         if exchange.response.status < HTTPStatus.MULTIPLE_CHOICES:
             paths += [*_leaves(before.response.fields), *_leaves(exchange.response.fields)]
+        # MinIO lists uploads in a varying order. The rule list-uploads covers the order.
+        if _uploads(before) == _uploads(exchange):
+            paths = [path for path in paths if path[:1] != ("Uploads",)]
         for path in paths:
             if not exchange.expect("denied-write", path, before.found(*path), subject=operation):
                 break
         return before.response.sent_s
+
+
+def _uploads(exchange: Exchange) -> list[str]:
+    return sorted(map(repr, exchange.found("Uploads") or ()))
 
 
 def _leaves(value: Any, path: Path = ()) -> Iterator[Path]:

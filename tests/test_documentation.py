@@ -18,6 +18,7 @@ import typer
 import yaml
 from typer.core import TyperGroup
 
+from conformance.gate.baseline import read_baseline
 from docs import site_redirects
 from docs.generators import metrics_page, reference_pages, settings_page
 from loadtests.thresholds import read_thresholds
@@ -318,6 +319,8 @@ def test_configurations_that_a_page_shows_are_valid(page: str, tmp_path: Path) -
                 load_workload(str(file), {})
             elif "[total]" in text:
                 read_thresholds(file)
+            elif "[checks]" in text:
+                read_baseline(file)
             elif "[accept]" in text:
                 read_requirements(file)
             else:

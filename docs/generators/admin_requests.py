@@ -11,7 +11,7 @@ from rucket.service.geo.override import ServeRequest
 from rucket.service.geo.requests import conflict_erasure
 from rucket.wire.admin import api, geo, sessions
 from rucket.wire.admin.account import UserStatus
-from rucket.wire.admin.account_policies import PolicyCheck
+from rucket.wire.admin.account_policies import AccountSimulation, PolicyCheck
 from rucket.wire.admin.compatibility import CompatibilityChange
 from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
@@ -141,7 +141,9 @@ SECTIONS: Final[dict[str, list[Route]]] = {
                 "`acls` is `enabled`, `disabled` or `ignored`. If `public_acls_apply` is "
                 "true, individual objects can be public even if the bucket is not. "
                 "A field is null if you lack the S3 permission to read that information. The "
-                "`quota` of another account's bucket is always null."
+                "`quota` of another account's bucket is always null. With `senders=true`, "
+                "`senders` lists up to 20 buckets that replicate or send access logs to the "
+                "bucket, if you may delete it."
             ),
             None,
         ),
@@ -180,12 +182,13 @@ SECTIONS: Final[dict[str, list[Route]]] = {
             "POST /_admin/v1/account/policy/simulate",
             (
                 "Simulates a request to one of the account's buckets by an anonymous client or a "
-                "`user` of the account. Simulating another user also requires "
+                "`user`, `role` or `group` of the account. Simulating another identity also "
+                "requires "
                 "`iam:SimulatePrincipalPolicy`, and testing a `policy` requires "
                 "`s3:PutBucketPolicy`. If you lack `s3:ListBucket`, the simulation ignores the "
                 "object's owner, ACL and tags."
             ),
-            Simulation,
+            AccountSimulation,
         ),
     ],
     "Monitoring": [

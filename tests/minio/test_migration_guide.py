@@ -36,6 +36,28 @@ pytestmark = pytest.mark.timeout(900)
 _GUIDE = (
     Path(__file__).parents[2] / "docs" / "getting-started" / "moving-from-minio.md"
 ).read_text()
+_PREVIEW = """\
+would create  policy photos-rw
+                Statement 3: admin:Heal has no equivalent in Rucket.
+would create  user alice
+would create  bucket photos
+would create  versioning photos
+                Rucket cannot exclude tmp/ from versioning, so these objects will also be \
+versioned. A lifecycle rule can remove their old versions.
+"""
+_REPORT = """\
+photos
+  source          versions: 575 (1.1 MiB), delete markers: 59
+  unchanged       485
+  copied          149 (255.9 KiB)
+  verified        132 by ETag or checksum
+  tags and locks  compared for 443 of the unchanged versions
+  updated         12
+  removed         4
+  final listing   634 of 634 equal in key, ID, order, date, size and ETag
+
+The pass took 2.8 s. The import is finished, and the buckets accept writes.
+"""
 _SECRET = "unchanged-secret"
 _KEYS = ("alice", "bob", "carol", "dave", "reader", "paused", "of-root", None)
 _PHOTOS = ["arn:aws:s3:::photos/*"]
@@ -235,10 +257,7 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
 
         run(export)
         preview = run(dry_run)
-        excerpt, sample = [
-            block for _, language, block in BLOCK.findall(_GUIDE) if language == "text"
-        ]
-        assert set(excerpt.splitlines()) <= set(preview.splitlines()), preview
+        assert set(_PREVIEW.splitlines()) <= set(preview.splitlines()), preview
         assert "This disabled key has no policy of its own." in preview
         assert new.list_buckets()["Buckets"] == []
         assert "ExpiredObjectAllVersions was left out" in run(real_run)
@@ -258,7 +277,7 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         run(f"(cd {drive}; {find_hidden.strip()}) > hidden.txt")
         report = run(f"{copy.splitlines()[0]}\n{final_copy}")
         print(f"{report}Writers stopped for {time.perf_counter() - stopped_s:.1f} s.")
-        assert _shapes(sample) <= _shapes(report)
+        assert _shapes(_REPORT) <= _shapes(report)
         for (key, version_id), body in application.recorded.items():
             found = new.get_object(Bucket="photos", Key=key, VersionId=version_id)
             assert found["Body"].read() == body

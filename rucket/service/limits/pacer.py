@@ -84,6 +84,7 @@ class Pacer:
         self.has_started = True
 
         def create_turn(limits: list[Limit]) -> Turn:
+            self._waits.supersede_previous_attempt()
             turn = self._create_turn(requester, size_bytes, limits)
             if turn.limit.rate < _LARGE_BUFFERS_FROM_BYTES_PER_S and self._use_small_buffers:
                 self._use_small_buffers()
@@ -145,7 +146,7 @@ class Pacer:
             size_bytes,
             silent_since_s,
             since_s,
-            has_total_timeout=waits.client.has_total_timeout,
+            client=waits.client,
             excess_bytes=self._socket_buffer.excess_buffer_bytes() if self._socket_buffer else 0,
         )
 

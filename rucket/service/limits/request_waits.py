@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -28,10 +29,14 @@ class ClientTraits(NamedTuple):
     Attributes:
         retry_count: The number of earlier attempts.
         has_total_timeout: Whether the client gives up after 30 seconds, even if data is moving.
+        is_patient: Whether the client waits for a response for a whole minute.
+        call_id: The random ID that all attempts of a call share, or an empty string.
     """
 
     retry_count: int
     has_total_timeout: bool
+    is_patient: bool = False
+    call_id: str = ""
 
 
 class Refusal(NamedTuple):
@@ -67,6 +72,17 @@ class RequestWaits:
     def since_s(self, now_s: float) -> float:
         """Returns the time that orders a queue. Retries come first, because clients have few."""
         return now_s - self.waited_s - self.client.retry_count * _ATTEMPT_S
+
+    def supersede_previous_attempt(self) -> None:
+        """Ends the wait of the client's previous attempt, in any gateway.
+
+        The end of an abandoned upload is behind its buffered data, so that upload would otherwise
+        use allowance for data that is never stored.
+        """
+        if self.client.call_id and self.client.retry_count:
+            key, now_s = self._attempt_key(self.client.retry_count - 1), self._clock.monotonic_s()
+            buckets = self._limiter.buckets
+            buckets.take(key, _ATTEMPT_S - buckets.debt_s(key, now_s), now_s)
 
     def try_turn(self, turn: Turn) -> bool:
         """Starts a request if it need not wait, and if no request of its queue is waiting."""
@@ -121,9 +137,12 @@ class RequestWaits:
             raise self._refuse(Refusal(turn, is_queue_full=True))
         self._give_up_slot()
         has_changed = False
+        own_key = self._attempt_key(self.client.retry_count) if self.client.call_id else 0
 
         def poll(now_s: float, stalled_s: float) -> float:
             nonlocal has_changed
+            if own_key and self._limiter.buckets.debt_s(own_key, now_s):
+                return math.inf
             has_changed = find_limits() != turn.limits
             return 0 if has_changed else turn.poll(now_s, stalled_s)
 
@@ -137,6 +156,10 @@ class RequestWaits:
         if not has_turn:
             raise self._refuse(Refusal(turn, is_queue_full=False))
         return not has_changed
+
+    def _attempt_key(self, retry_count: int) -> int:
+        text = f"attempt {retry_count} {self.client.call_id}"
+        return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest()) or 1
 
     def _give_up_slot(self) -> None:
         # Requests without a slot still use memory, so their number is limited too.

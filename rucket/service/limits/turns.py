@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
+    from rucket.service.limits.request_waits import ClientTraits
 
 REQUEST_WAIT_S_MAX: Final = 5.0
 
@@ -41,6 +42,11 @@ _WAKING_BYTES: Final = _BUFFERED_BYTES_MAX // 3
 """Linux wakes a blocked sender only when a third of its send buffer is free."""
 
 _DRAIN_S_MAX: Final = 24.0
+_PATIENT_DRAIN_S_MAX: Final = 48.0
+"""botocore waits for a response for 60 seconds, but applies its timeout for connecting to a blocked
+send. That timeout is often short, so a slow upload is safer than a queued upload.
+"""
+
 _DOWNLOAD_BYTES_PER_S_MIN: Final = 2 * 1024
 _RUNNING_MAX: Final = 512
 _SHORT_PART: Final = 1 / 16
@@ -161,7 +167,6 @@ class TransferTurn(Turn):
 
     Args:
         size_bytes: Infinite if the size is unknown.
-        has_total_timeout: Whether the client's timeout covers the whole transfer.
         excess_bytes: See `SocketBuffer.excess_buffer_bytes`.
         silent_since_s: The time since which the client has seen no progress.
         since_s: The time at which the client's first attempt is assumed to have arrived.
@@ -179,7 +184,7 @@ class TransferTurn(Turn):
         silent_since_s: float,
         since_s: float,
         *,
-        has_total_timeout: bool,
+        client: ClientTraits,
         excess_bytes: int,
     ) -> None:
         super().__init__(limits, requester, _SILENCE_S_MAX - 1)
@@ -187,11 +192,12 @@ class TransferTurn(Turn):
         self.hurried_bytes, needed_bytes_per_s = 0.0, float(_DOWNLOAD_BYTES_PER_S_MIN)
         is_upload = self.limit.kind == WRITE_BYTES
         is_buffered = is_upload and size_bytes <= _BUFFERED_BYTES_MAX + excess_bytes
-        if is_buffered or (has_total_timeout and size_bytes < math.inf):
+        if is_buffered or (client.has_total_timeout and size_bytes < math.inf):
             self.hurried_bytes, needed_bytes_per_s = size_bytes, size_bytes / _DRAIN_S_MAX
         elif is_upload:
             self.hurried_bytes = _WAKING_BYTES + excess_bytes
-            needed_bytes_per_s = _BUFFERED_BYTES_MAX / _DRAIN_S_MAX
+            drain_s = _PATIENT_DRAIN_S_MAX if client.is_patient else _DRAIN_S_MAX
+            needed_bytes_per_s = _BUFFERED_BYTES_MAX / drain_s
         self.usual_bytes_per_s = max(needed_bytes_per_s, rate / _RUNNING_MAX)
         hurry_s = self.hurried_bytes / (rate * REQUIRED_PART_MAX)
         self._latest_start_s = silent_since_s + max(_SILENCE_S_MAX - hurry_s, REQUEST_WAIT_S_MAX)

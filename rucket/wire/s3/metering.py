@@ -117,9 +117,12 @@ class Metering:
 
 def _client_traits(headers: Mapping[str, str]) -> ClientTraits:
     attempt = _ATTEMPT.search(headers.get("amz-sdk-request", ""))
+    agent = headers.get("user-agent", "")
     return ClientTraits(
         retry_count=0 if attempt is None else max(int(attempt[1]) - 1, 0),
-        has_total_timeout=headers.get("user-agent", "").startswith("duckdb/"),
+        has_total_timeout=agent.startswith("duckdb/"),
+        is_patient="Botocore/" in agent and "CRTS3NativeClient" not in agent,
+        call_id=headers.get("amz-sdk-invocation-id", ""),
     )
 
 

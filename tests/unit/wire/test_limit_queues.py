@@ -285,6 +285,32 @@ async def test_a_queued_upload_holds_no_slot_and_is_refused_in_time():
         assert transfer.progress_s[-1] - transfer.progress_s[0] < TIMEOUT_S - 4
 
 
+async def test_a_retry_ends_the_wait_of_the_attempt_that_its_client_has_abandoned():
+    async with Store() as store:
+        await store.limit_bucket(write_bytes_per_s=200 * KIB)
+        store.running = asyncio.create_task(move(store, store.alice, 64 * MIB))
+
+        async def attempt(number, client):
+            await store.tasks.sleep(number)
+            headers = {"amz-sdk-request": f"attempt={number}", "amz-sdk-invocation-id": "call"}
+            return await store.timed(client, "PUT", "/bucket/key", bytes(MIB), headers)
+
+        first, second = await asyncio.gather(
+            *map(attempt, (1, 2), clients_of(store, ALICE), strict=True)
+        )
+        assert first == (SLOW_DOWN, pytest.approx(1, abs=0.2))
+        assert second[1] > 20
+
+
+@pytest.mark.parametrize(("agent", "served_count"), [("Boto3/1 Botocore/1", 4), ("other", 2)])
+async def test_more_uploads_run_at_once_for_a_client_with_a_longer_timeout(agent, served_count):
+    async with Store() as store:
+        await store.limit_bucket(write_bytes_per_s=400 * KIB)
+        request = "PUT", "/bucket/key", bytes(8 * MIB), UNSIGNED | {"user-agent": agent}
+        results = await store.crowd(store.alice, 4, *request)
+        assert sum(status == OK for status, _ in results) == served_count
+
+
 async def test_the_reservation_of_a_lost_gateway_expires(monkeypatch):
     async with Store() as store:
         await store.limit_bucket(write_bytes_per_s=200 * KIB)

@@ -216,6 +216,12 @@ def test_the_overview_is_not_healthy_during_a_rebuild(repair, missing_count, hea
 
     assert re.search("<h2>(.*)</h2>", text)[1] == heading
 
+    overview["problems"] = [_problem("Paused") | {"name": "RucketJobPaused", "job": "repair"}]
+    text = Templates().render(SimpleNamespace(url=str), "operations/status.html", context)
+
+    assert re.search("<h2>(.*)</h2>", text)[1] == "The region is degraded"
+    assert f"Missing replicas: {'at least 3' if missing_count else 'unknown'}." in text
+
 
 def _problem(summary, severity="warning", cause=""):
     runbook = {"steps": [f"Fix `{summary}`."], "manual": ""}

@@ -24,7 +24,7 @@ setup: .venv/installed ## Create .venv with the dependencies of Rucket, its test
 	fi
 	# Compile Rucket too, because otherwise every process of the first deployment would do so. The excluded
 	# packages are large and rarely imported. Some packages ship files that are not valid for this Python.
-	.venv/bin/python -W ignore -m compileall -qq -j 0 -x '/(debugpy|mypyc?|playwright|plotly|SelfTest)/' .venv/lib rucket platform/rucket_platform || true
+	.venv/bin/python -W ignore -m compileall -qq -j 0 -x '/(debugpy|mypyc?|playwright|SelfTest)/' .venv/lib rucket platform/rucket_platform || true
 	install_rucket
 
 .PHONY: format

@@ -25,11 +25,12 @@ from rucket.service.limits.applicable_limits import (
 )
 from rucket.service.limits.limited_memory import with_limited_memory
 from rucket.service.limits.pacer import Pacer
-from rucket.service.limits.request_waits import ClientTraits, RequestWaits
+from rucket.service.limits.request_waits import RequestWaits
 from rucket.service.limits.turns import (
     REQUEST_WAIT_S_MAX,
     SMALL_BYTES_MAX,
     ChargeTurn,
+    ClientTraits,
     ForwardingTurn,
 )
 

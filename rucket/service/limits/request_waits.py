@@ -14,29 +14,13 @@ if TYPE_CHECKING:
     from rucket.model.errors import SlowDown
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
-    from rucket.service.limits.turns import Turn
+    from rucket.service.limits.turns import ClientTraits, Turn
 
 type FindLimits = Callable[[], list[Limit]]
 """Returns the current limits of one kind, which can change while a request waits."""
 
 _ATTEMPT_S: Final = 25.0
 """The time for which each earlier attempt of a request is assumed to have waited."""
-
-
-class ClientTraits(NamedTuple):
-    """What a request's headers reveal about its client.
-
-    Attributes:
-        retry_count: The number of earlier attempts.
-        has_total_timeout: Whether the client gives up after 30 seconds, even if data is moving.
-        is_patient: Whether the client waits for a response for a whole minute.
-        call_id: The random ID that all attempts of a call share, or an empty string.
-    """
-
-    retry_count: int
-    has_total_timeout: bool
-    is_patient: bool = False
-    call_id: str = ""
 
 
 class Refusal(NamedTuple):

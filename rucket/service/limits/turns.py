@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from rucket.service.limits.applicable_limits import READ_REQUESTS, WRITE_BYTES, WRITE_REQUESTS
 from rucket.service.limits.reservations import REQUIRED_PART_MAX, ROUND_S, Group, Reservation
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.service.limits.applicable_limits import Limit
     from rucket.service.limits.rate_limiter import RateLimiter
-    from rucket.service.limits.request_waits import ClientTraits
 
 REQUEST_WAIT_S_MAX: Final = 5.0
 
@@ -58,6 +57,22 @@ _FORWARDED_COPIES_MAX: Final = 32
 _SIGNED_LEAD_S_MAX: Final = 3.0
 _ANONYMOUS_LEAD_S_MAX: Final = 1.0
 """How far ahead a queue can charge a limit. Signed requests can always outbid anonymous ones."""
+
+
+class ClientTraits(NamedTuple):
+    """What a request's headers reveal about its client.
+
+    Attributes:
+        retry_count: The number of earlier attempts.
+        has_total_timeout: Whether the client gives up after 30 seconds, even if data is moving.
+        is_patient: Whether the client waits for a response for a whole minute.
+        call_id: The random ID that all attempts of a call share, or an empty string.
+    """
+
+    retry_count: int
+    has_total_timeout: bool
+    is_patient: bool = False
+    call_id: str = ""
 
 
 def short_bytes_max(limits: Sequence[Limit]) -> float:

@@ -18,7 +18,7 @@ from rucket.model.errors import S3Error
 from rucket.ports.asgi import IS_FORWARDED, SOCKET_BUFFER, USE_SMALL_BUFFERS
 from rucket.service.authorization.decision import DecisionTrail
 from rucket.service.limits.request_meter import MeteredRequest, RequestMeter
-from rucket.service.limits.request_waits import ClientTraits
+from rucket.service.limits.turns import ClientTraits
 from rucket.service.limits.upload_floods import UploadFloods
 from rucket.wire.http.headers import parse_number
 from rucket.wire.s3.exchange import close_chunks

@@ -17,8 +17,7 @@ from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import IS_FORWARDED, USE_SMALL_BUFFERS, Fallback, Peer
 from rucket.service.geo.requests.bucket_placement import PlacementChange, set_bucket_placement
 from rucket.service.limits.request_meter import MeteredRequest, RequestMeter
-from rucket.service.limits.request_waits import ClientTraits
-from rucket.service.limits.turns import FORWARDED_COPIES_PER_USER_MAX
+from rucket.service.limits.turns import FORWARDED_COPIES_PER_USER_MAX, ClientTraits
 from rucket.state.iam.user_facts import ACCOUNT_RATE_LIMITS, USER_RATE_LIMITS
 from rucket.wire.app import make_app
 from rucket.wire.s3 import metering

@@ -7,6 +7,7 @@ import socket
 
 import msgspec
 
+from rucket.model.encoding.decoders import json_decoder
 from rucket.model.errors import ConfigurationError
 from rucket.model.stack_names import STACK_NAMES_VARIABLE, StackNames
 
@@ -18,7 +19,7 @@ def read_stack_names() -> StackNames:
         ConfigurationError: the variable is invalid.
     """
     try:
-        names = msgspec.json.decode(os.environ.get(STACK_NAMES_VARIABLE) or "{}", type=StackNames)
+        names = json_decoder(StackNames).decode(os.environ.get(STACK_NAMES_VARIABLE) or "{}")
     except msgspec.DecodeError as error:
         raise ConfigurationError(
             f"the environment variable {STACK_NAMES_VARIABLE} is invalid: {error}. Remove it, "

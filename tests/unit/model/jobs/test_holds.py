@@ -23,5 +23,5 @@ def test_many_holds_are_counted_in_a_bounded_number_of_entries():
 @pytest.mark.parametrize("reason", HoldReason)
 def test_a_reason_is_in_the_manual_and_names_a_real_command(reason):
     assert f"| `{reason}`" in (DOCS / "reference" / "jobs.md").read_text()
-    command = reason.command("rebalance").removesuffix(" rebalance")
+    command = reason.command("rebalance").removesuffix(" rebalance").removesuffix(" --help")
     assert f"# {command}\n" in (DOCS / "reference" / "cli.md").read_text()

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 import rucket
+from rucket.model.bucket_settings import ADMIN_SETTINGS
 from rucket.model.buckets import configurations
 from rucket.model.errors import AccessDenied, InvalidToken
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide_action
@@ -181,5 +182,6 @@ def test_every_replicated_kind_is_classified():
     declared = {value for name, value in vars(configurations).items() if name.isupper()}
     names = {each for each in declared if isinstance(each, str)}
     names |= {values[name] for name in used if name in values and not hasattr(configurations, name)}
+    names |= {each.name for each in ADMIN_SETTINGS}
     derived = {"earlier-access", "suspension", "former-names"}
     assert names - derived == set(DOCUMENT_EFFECTS)

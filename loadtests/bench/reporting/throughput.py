@@ -103,7 +103,7 @@ def _latency_charts(summaries: Sequence[Summary]) -> list[Chart]:
             tuple(
                 Series(row.store, row.distribution_ms, shares)
                 for row in summaries
-                if row.workload == workload
+                if row.workload == workload and row.distribution_ms
             ),
             is_x_logarithmic=True,
             height_px=260,

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _KEEP_ALIVE_S: Final = 60
 _NO_SUBSCRIBERS: Final = 0x10
-_UNSUPPORTED_VERSION: Final = 0x84
+_UNSUPPORTED_PROTOCOL: Final = 0x84
 _UNACKNOWLEDGED_MAX: Final = 20
 """The limit if the broker announces none."""
 
@@ -178,7 +178,7 @@ class _Session:
         limit = getattr(properties, "ReceiveMaximum", _UNACKNOWLEDGED_MAX)
         self._unacknowledged_max = min(limit, _UNACKNOWLEDGED_MAX)
         if code.is_failure:
-            error = _UnsupportedVersionError if code.value == _UNSUPPORTED_VERSION else OSError
+            error = _UnsupportedVersionError if code.value == _UNSUPPORTED_PROTOCOL else OSError
             self._fail(error(f"the broker refused the connection: {code}"))
 
     def _on_publish(

@@ -37,7 +37,7 @@ def test_problems_and_history_need_no_metrics_endpoint_and_history_survives_a_re
 
         summary = "Bucket photos is close to its quota"
         wait_until(lambda: summary in _admin(server, "problems"), "the problem is reported")
-        assert "1. Run `rucket admin quota show BUCKET`" in _admin(server, "problems")
+        assert "1. Run `rucket admin quota show photos -" in _admin(server, "problems")
         assert "CAPACITY GiB" in _admin(server, "status")
         wait_until(lambda: bool(_series(server, "latency_p99_s")), "the requests are recorded")
         server.stop()

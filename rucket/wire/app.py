@@ -211,6 +211,8 @@ class S3Application:
                 exchange.memory.release()
             if self._audit is not None:
                 self._audit.finish(exchange)
+            # The meter refers to the exchange. Collecting such cycles would pause all requests.
+            exchange.meter = exchange.incoming.meter = exchange.trail = None
             self._observer.finished(
                 RequestReport(
                     finished_ms=self._context.clock.wall_ms(),

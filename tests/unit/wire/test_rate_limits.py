@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import gc
 import hashlib
 import hmac
 import json
@@ -418,3 +419,17 @@ async def test_a_forwarded_read_counts_once_if_the_other_region_allows_it():
         assert await store.outcomes(Client(gateway, BOB), 3) == [DENIED] * 3
         assert await store.outcomes(Client(gateway, ALICE), 3) == [OK, OK, WAITED]
         assert store.records.reports[-2].response_bytes == 0, "the local object is not empty"
+
+
+async def test_limited_requests_leave_nothing_for_the_garbage_collector():
+    """The collections that a flood caused paused the requests of all users for 10 ms."""
+    async with Store() as store:
+        await store.limit_bucket(read_requests_per_s=1)
+        gc.collect()
+        gc.disable()
+        try:
+            assert await store.outcomes(store.alice, 2) == [OK, WAITED]
+            meters = [each for each in gc.get_objects() if type(each) is RequestMeter]
+        finally:
+            gc.enable()
+        assert not [each for each in meters if each._limiter.context.clock is store.clock]

@@ -10,6 +10,7 @@ import gc
 import importlib
 import os
 import sys
+import textwrap
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -20,47 +21,64 @@ from rucket_platform.terminal_text import escaping_output
 from rucket_platform.tools.startup import defer_imports
 
 _EXIT_USAGE = 2
-_STACK_COMMANDS = {
-    "preview": "show what `up` would change",
-    "up": "deploy a stack, or repair it",
-    "status": "show the state of a stack, and its problems with the commands that fix them",
-    "logs": "print the logs of the nodes",
-    "run": "run any `rucket` command on a node of a region",
-    "compare": "list the objects that differ between buckets and their copies",
-    "outputs": "print endpoints and credentials as JSON",
-    "credentials": "print the environment variables for S3 clients",
-    "env": "print the environment variables for plain `pulumi`",
-    "secrets": "save the master keys and all other secrets that a restore needs",
-    "backup": "run the scheduled backups now, and wait for them",
-    "pin": "move all clients of the endpoint to a region, and keep them there",
-    "unpin": "let the endpoint return to its preferred region",
-    "away": "declare that a region is down, so that the other regions work without it",
-    "rollback": "roll back an upgrade that has not been finalized",
-    "finish": "finalize an upgrade, which rules out a rollback",
-    "reboot": "reboot the hosts one at a time",
-    "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
+_HELP_WIDTH = 80
+_GROUPS = {
+    "Deploy a stack": {
+        "init": "create a Pulumi project from a template",
+        "preview": "show what `up` would change",
+        "up": "deploy a stack, or repair it",
+        "down": "remove a stack. Erasing its data needs `data: delete` and your consent",
+    },
+    "Connect to a stack": {
+        "credentials": "print the environment variables for S3 clients",
+        "outputs": "print endpoints and credentials as JSON",
+        "env": "print the environment variables for plain `pulumi`",
+    },
+    "Inspect and administer a stack": {
+        "status": "show the state of a stack, and its problems with the commands that fix them",
+        "logs": "print the logs of the nodes",
+        "run": "run any `rucket` command on a node of a region",
+        "compare": "list the objects that differ between buckets and their copies",
+    },
+    "Back up a stack": {
+        "secrets": "save the master keys and all other secrets that a restore needs",
+        "backup": "run the scheduled backups now, and wait for them",
+        "rehearse": "restore a backup into a scratch server, and read the objects back",
+    },
+    "Fail over between regions": {
+        "away": "declare that a region is down, so that the other regions work without it",
+        "pin": "move all clients of the endpoint to a region, and keep them there",
+        "unpin": "let the endpoint return to its preferred region",
+    },
+    "Upgrade a stack": {
+        "finish": "finalize an upgrade, which rules out a rollback",
+        "rollback": "roll back an upgrade that has not been finalized",
+        "reboot": "reboot the hosts one at a time",
+    },
+    "Test a store or an application": {
+        "verify": "check that a stack or an endpoint works correctly",
+        "gate": "judge checks, conformance tests and a load by one baseline file",
+        "conformance": "compare an endpoint or a stack with Ceph's s3-tests or the model of S3",
+        "load": "run a load test against an endpoint or a stack",
+        "chaos": "inject faults under load, and check the results",
+        "watch": "keep checking a stack or an endpoint, and export the results to Prometheus",
+        "proxy": "record S3 requests and inject faults, in front of any endpoint",
+    },
+    "Get the image, tools and files": {
+        "image": "build the container image",
+        "tools": "find or install Pulumi, and print its path",
+        "path": "print the path of a packaged file, such as the Helm chart",
+    },
 }
+_COMMANDS = {name: text for group in _GROUPS.values() for name, text in group.items()}
+_PACKAGE_COMMANDS = ("verify", "watch", "rehearse", "image", "tools", "proxy")
+"""The commands that are implemented by a package of the same name."""
 _QUICK_COMMANDS = ("up", "preview", "status", "logs", "run", "credentials", "outputs")
 _HARNESSES = {
     "conformance": "conformance",
     "load": "loadtests",
     "chaos": "chaos",
     "gate": "conformance.gate",
-}
-_COMMANDS = {
-    "init": "create a Pulumi project from a template",
-    **_STACK_COMMANDS,
-    "verify": "check that a stack or an endpoint works correctly",
-    "gate": "judge checks, conformance tests and a load by one baseline file",
-    "watch": "keep checking a stack or an endpoint, and export the results to Prometheus",
-    "rehearse": "restore a backup into a scratch server, and read the objects back",
-    "image": "build the container image",
-    "tools": "find or install Pulumi, and print its path",
-    "path": "print the path of a packaged file, such as the Helm chart",
-    "conformance": "compare an endpoint or a stack with Ceph's s3-tests or the model of S3",
-    "load": "run a load test against an endpoint or a stack",
-    "chaos": "inject faults under load, and check the results",
-    "proxy": "record S3 requests and inject faults, in front of any endpoint",
 }
 _PATHS = {
     "chart": "chart",
@@ -110,9 +128,9 @@ def _dispatch(words: list[str]) -> int:
         return _run("ctl.new_project", rest)
     if name in _HARNESSES:
         _exec_harness(_HARNESSES[name], rest)
-    if name in _STACK_COMMANDS:
-        return _run("stacks.__main__", words)
-    return _run(f"{name}.__main__", rest)
+    if name in _PACKAGE_COMMANDS:
+        return _run(f"{name}.__main__", rest)
+    return _run("stacks.__main__", words)
 
 
 def _run(module: str, arguments: list[str]) -> int:
@@ -141,14 +159,27 @@ def _print_path(arguments: list[str]) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="rucketctl",
-        description="Deploy, operate and test Rucket.",
+        usage="%(prog)s [-h] [--version] COMMAND ...",
+        description=f"Deploy, operate and test Rucket.\n\n{_command_list()}",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="Run `rucketctl COMMAND --help` for the options of a command.",
     )
     parser.add_argument("--version", action="version", version=f"rucketctl {product_version()}")
-    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    for name, description in _COMMANDS.items():
-        commands.add_parser(name, help=description)
+    parser.add_argument("command", choices=_COMMANDS, metavar="COMMAND", help=argparse.SUPPRESS)
     return parser
+
+
+def _command_list() -> str:
+    """List the commands by task. The list has no blank line, so that scripts can find its end."""
+    lines = ["Commands:"]
+    for task, commands in _GROUPS.items():
+        lines.append(f"  {task}:")
+        for name, text in commands.items():
+            label = f"    {name:<13}"
+            lines += textwrap.wrap(
+                text, _HELP_WIDTH, initial_indent=label, subsequent_indent=" " * len(label)
+            )
+    return "\n".join(lines)
 
 
 if __name__ == "__main__":

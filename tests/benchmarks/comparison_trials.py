@@ -1,7 +1,8 @@
 """Counts the alarms of `rucketctl load alternate`: `make bench-comparison`.
 
 One real server stands behind two relays. Trials alternate between equal relays, and a second relay
-that delays one or both operations by a quarter of their median in the last trial with equal relays.
+that holds the responses of one or both operations for a quarter of the time that they took.
+A fixed delay would be a different share of the latency whenever the machine's load changes.
 """
 
 import argparse
@@ -22,29 +23,40 @@ from rucket_platform.targets.local_server import local_server
 
 LOAD = "small --mix get=95,put=5 --objects 100 --rate 200 --concurrency 32 --max-stall-s 30"
 SLOWDOWN = 0.25
-METHODS = {"GetObject": b"GET ", "PutObject": b"PUT "}
-SLOWED = {"none": (), "rare": ("PutObject",), "all": tuple(METHODS)}
+SLOWED = {"none": (), "rare": (b"PUT ",), "all": (b"GET ", b"PUT ")}
 
 
-def copy(source, sink, delays_s):
+def copy(source, sink, inspect):
     with suppress(OSError):
         while data := source.recv(65536):
-            if delay_s := delays_s.get(data[:4]):
-                time.sleep(delay_s)
+            inspect(data)
             sink.sendall(data)
         sink.shutdown(socket.SHUT_WR)
 
 
 @contextmanager
-def relay(port, delays_s):
+def relay(port, slowed_methods):
     class Handler(socketserver.BaseRequestHandler):
+        started_s = None
+
+        def note_request(self, data):
+            if data[:4] in slowed_methods:
+                self.started_s = time.monotonic()
+
+        def hold_response(self, data):
+            if self.started_s is not None and not data.startswith(b"HTTP/1.1 100"):
+                time.sleep((time.monotonic() - self.started_s) * SLOWDOWN)
+                self.started_s = None
+
         def handle(self):
             with socket.create_connection(("127.0.0.1", port)) as upstream:
                 for each in (upstream, self.request):
                     each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                responses = threading.Thread(target=copy, args=(upstream, self.request, {}))
+                responses = threading.Thread(
+                    target=copy, args=(upstream, self.request, self.hold_response)
+                )
                 responses.start()
-                copy(self.request, upstream, delays_s)
+                copy(self.request, upstream, self.note_request)
                 responses.join()
 
     class Server(socketserver.ThreadingTCPServer):
@@ -79,23 +91,24 @@ def main():
     parser.add_argument("--trials", type=int, default=20, help="trials of each kind")
     parser.add_argument("--slowed", nargs="+", choices=["rare", "all"], default=["rare", "all"])
     options = parser.parse_args()
-    alarms, delays_s, medians_ms = Counter(), {}, {}
+    alarms, slowed_methods = Counter(), []
     with local_server({"server": {"workers": 1}, "logging": {"log_requests": False}}) as server:
         account, port = server.start().accounts[0], server.plan.settings.port
-        with relay(port, {}) as first, relay(port, delays_s) as second:
+        with relay(port, ()) as first, relay(port, slowed_methods) as second:
             for kind in ("none", *options.slowed) * options.trials:
-                delays_s.clear()
-                delays_s |= {METHODS[it]: medians_ms[it] * SLOWDOWN / 1000 for it in SLOWED[kind]}
+                slowed_methods[:] = SLOWED[kind]
                 medians, is_alarm = run_trial((first, second), account)
                 alarms[kind] += is_alarm
-                if kind == "none":
-                    medians_ms = {name: each["first"] for name, each in medians.items()}
                 results = (
                     f"{name} {it['first']:.2f} ms {it['percent']:+.0f}% "
                     f"{[round(end) for end in it['interval']]} {it['verdict']}"
                     for name, it in medians.items()
                 )
-                print(kind, f"load {os.getloadavg()[0]:.0f}", *results, sep=" | ", flush=True)
+                verdict, load = (
+                    "ALARM" if is_alarm else "no alarm",
+                    f"load {os.getloadavg()[0]:.0f}",
+                )
+                print(kind, verdict, load, *results, sep=" | ", flush=True)
     print(f"alarms in {options.trials} trials, by slowed operations: {dict(alarms)}")
 
 

@@ -41,11 +41,11 @@ def relay(port, slowed_methods):
 
         def note_request(self, data):
             if data[:4] in slowed_methods:
-                self.started_s = time.monotonic()
+                self.started_s = time.perf_counter()
 
         def hold_response(self, data):
             if self.started_s is not None and not data.startswith(b"HTTP/1.1 100"):
-                time.sleep((time.monotonic() - self.started_s) * SLOWDOWN)
+                time.sleep((time.perf_counter() - self.started_s) * SLOWDOWN)
                 self.started_s = None
 
         def handle(self):

@@ -27,6 +27,7 @@ based on these metrics.
 | Metric | Labels | Type | Description |
 |---|---|---|---|
 """
+_NAME: Final = re.compile(r"(rucket|process)_[a-z0-9_]+")
 _KINDS: Final = {
     "counter": "counter",
     "gauge": "gauge",
@@ -69,7 +70,7 @@ def _in(path: Path) -> Iterator[Metric]:
         if not isinstance(node, ast.Call) or len(node.args) < 2:
             continue
         name, kind = _value(node.args[0]), ast.unparse(node.func).rpartition(".")[2].lower()
-        if isinstance(name, str) and re.fullmatch(r"rucket_[a-z0-9_]+", name) and kind in _KINDS:
+        if isinstance(name, str) and _NAME.fullmatch(name) and kind in _KINDS:
             labels = _labels(node) or shared.get(ast.unparse(node.func), ())
             yield Metric(name, labels, _KINDS[kind], str(_value(node.args[1])))
 

@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import random
+import re
 import signal
 import socket
 import threading
@@ -274,7 +275,8 @@ def test_two_machines_look_like_two_servers_and_finish_uploads_when_they_stop(
         wait_until(lambda: len(admin_json(server, "admin", "device", "list")["devices"]) == 3)
         refusal = run_rucket("admin", "device", "forget", "1", "-c", str(server.config_path))
         assert "Mount an empty disk" in refusal.stderr
-        assert server.metrics().count('role="maintenance"} 1.0') == 3
+        running = r'^rucket_process_up\{.*role="maintenance"\} 1.0$'
+        assert len(re.findall(running, server.metrics(), re.MULTILINE)) == 3
 
         body = random.Random("late").randbytes(_SIZES[-1])
         url = client_of(server).generate_presigned_url(

@@ -42,12 +42,15 @@ from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.run_files import JOBS_INTERVAL_S, jobs_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.runner import Runner, RunnerPorts
-from rucket.observe.metrics.device_metrics import DeviceMetrics
+from rucket.observe.metrics.device_metrics import DeviceMetrics, DeviceState
 from rucket.observe.metrics.endpoint import MetricsServer, serve_metrics
 from rucket.observe.metrics.job_metrics import JobMetrics
+from rucket.observe.metrics.metric_memory import process_metrics
+from rucket.observe.metrics.resource_metrics import ResourceMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import wait_while_dormant
 from rucket.runtime.activity import ACTIVITY
+from rucket.runtime.container_limits import read_limits
 from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.store.log_cursors import LogCursors
@@ -178,7 +181,14 @@ async def _publish_jobs(
 
 
 def _serve_metrics(settings: Settings) -> MetricsServer:
-    devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)), available_bytes)
+    data_dir = str(settings.storage.data_dir)
+    watch = DeviceWatch(data_dir)
+
+    def paths() -> list[str]:
+        return [data_dir, *(each.path for each in watch() if each.state is not DeviceState.LOST)]
+
+    usage = ResourceMetrics(process_metrics().processes, paths, lambda: read_limits().cores)
+    devices = DeviceMetrics(watch, available_bytes)
     address = settings.metrics_address
-    sources = [*build_metric_sources(settings), *build_scraped_sources(settings), devices]
+    sources = [*build_metric_sources(settings), *build_scraped_sources(settings), devices, usage]
     return serve_metrics(address.host, address.port, sources, ACTIVITY.request_poll)

@@ -17,7 +17,7 @@ import mmap
 import os
 import struct
 import threading
-from typing import TYPE_CHECKING, ClassVar, Final, override
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, override
 
 from prometheus_client import multiprocess, values
 from prometheus_client.registry import Collector
@@ -38,11 +38,21 @@ _GENERATION, _USED_BYTES = range(2)
 _ENTRY: Final = struct.Struct("ddQ")
 """A series' value, timestamp and text length. The padded text is the table's name and the key."""
 _WORD_BYTES: Final = 8
+_OCCUPANT: Final = struct.Struct("32pQ")
+"""The role and the ID of a slot's process. The ID is 0 while the slot is empty."""
 
 _Row = tuple[str, float, float, int]
 """A series' key, value, timestamp and index in `_Region.numbers`."""
 
 _logger = logging.getLogger(__name__)
+
+
+class ServerProcess(NamedTuple):
+    """A running process of a server."""
+
+    role: str
+    slot: str
+    pid: int
 
 
 class _Region:
@@ -136,6 +146,8 @@ class MetricMemory(Collector):
         self._live = {slot: _Region(region_bytes) for slot in self._lasting}
         self._latencies = {slot: _new_histogram() for slot in self._lasting}
         self.own_latencies = _new_histogram()
+        self._supervisor = ServerProcess("supervisor", "supervisor", os.getpid())
+        self._occupants = {slot: mmap.mmap(-1, _OCCUPANT.size) for slot in self._lasting}
 
     def join(self, slot: str, role: str) -> None:
         """Stores all metrics that this process constructs from now on in the slot's memory.
@@ -150,6 +162,7 @@ class MetricMemory(Collector):
             return _Table(regions[slot], name)
 
         MetricMemory.joined = self
+        self._occupants[slot][:] = _OCCUPANT.pack(role.encode(), os.getpid())
         self.own_latencies = self._latencies[slot]
         os.environ["PROMETHEUS_MULTIPROC_DIR"] = ""  # The library prepends this to table names.
         vars(values)["MmapedDict"] = open_table
@@ -169,6 +182,16 @@ class MetricMemory(Collector):
     def remove_live_gauges(self, slot: str) -> None:
         """Removes the live gauges of a slot whose process has exited."""
         self._live[slot].clear()
+        self._occupants[slot][:] = bytes(_OCCUPANT.size)
+
+    def processes(self) -> list[ServerProcess]:
+        """Returns the process that created this object, and the process of each occupied slot."""
+        found = [self._supervisor]
+        for slot, memory in self._occupants.items():
+            role, pid = _OCCUPANT.unpack(memory[:])
+            if pid:
+                found.append(ServerProcess(role.decode(), slot, pid))
+        return found
 
     @override
     def collect(self) -> list[Metric]:

@@ -8,5 +8,5 @@ generator, contents, distributions             the requests and their verificati
 manifest                                       the objects that a run keeps, and their later check
 recording, outcome                             the histograms and the results file
 verdict, presentation, comparison              the exit code and the reports
-calibration                                    the comparison with warp
+calibration, warp                              the comparison with warp
 """

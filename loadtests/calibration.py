@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import csv
-import os
 import shutil
 import statistics
 import subprocess
 import tempfile
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
-from urllib.parse import urlsplit
 
 from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.hardware.cpu_groups import cpu_groups
@@ -23,6 +19,7 @@ from loadtests.execution import LoadTest, executed
 from loadtests.shapes import Steady
 from loadtests.thresholds import TOTAL
 from loadtests.verdict import generator_bottleneck, judge
+from loadtests.warp import WarpRequest, read_warp_log, warp_environment, warp_options
 from loadtests.worker_processes import Placement
 from loadtests.workload import KIB, MIB, Workload
 from rucket_platform.reports.content import Table
@@ -61,9 +58,8 @@ class Calibration:
         Raises:
             LoadTestError: A prerequisite is missing, or a measurement failed.
         """
-        for program in (self.warp, "zstd"):
-            if shutil.which(program) is None:
-                raise LoadTestError(f"the calibration needs the program {program}. Install it.")
+        if shutil.which(self.warp) is None:
+            raise LoadTestError(f"the calibration needs the program {self.warp}. Install it.")
         rows = []
         with self._slow_server() as target:
             for name, case in _CASES.items():
@@ -113,53 +109,43 @@ class Calibration:
         return _Figures(figures["throughput"], figures["p50_ms"])
 
     def _run_warp(self, target: Target, operation: str, size_bytes: int) -> _Figures:
-        account = target.accounts[0]
-        keys = {
-            "WARP_ACCESS_KEY": account.access_key_id,
-            "WARP_SECRET_KEY": account.secret_access_key,
-        }
+        connection = target.connection()
         with (
             tempfile.TemporaryDirectory() as folder,
-            run_bucket(target.connection(), Workload(), self.progress) as bucket,
+            run_bucket(connection, Workload(), self.progress) as bucket,
         ):
+            log = Path(folder) / "run"
             command = [
-                *(self.warp, operation, f"--host={urlsplit(target.endpoint).netloc}"),
-                *(f"--bucket={bucket.name}", f"--region={target.s3_region}", "--noclear"),
-                *(f"--obj.size={size_bytes}", f"--concurrent={_CONCURRENCY}", "--quiet"),
-                *(f"--duration={self.duration_s}s", "--full", f"--benchdata={folder}/run"),
+                *(self.warp, operation, *warp_options(connection, bucket.name, log), "--quiet"),
+                *(f"--obj.size={size_bytes}", f"--concurrent={_CONCURRENCY}"),
                 # By default, warp signs chunks, which is different work for the server.
-                "--disable-sha256-payload",
+                *(f"--duration={self.duration_s}s", "--disable-sha256-payload"),
                 *([f"--objects={_OBJECTS}"] if operation == "get" else []),
             ]
-            self._output(command, keys)
-            log = self._output(["zstd", "-dc", str(Path(folder) / "run.csv.zst")], {})
-        rows = csv.DictReader(log.splitlines(), delimiter="\t")
-        return self._warp_figures([row for row in rows if row["op"] == operation.upper()])
+            done = subprocess.run(
+                command,
+                env=warp_environment(connection),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=self.duration_s + _WARP_SETUP_S_MAX,
+                check=False,
+            )
+            if done.returncode:
+                raise LoadTestError(f"{self.warp} failed: {(done.stderr or done.stdout)[-500:]}")
+            requests = read_warp_log(log)
+        return self._warp_figures([one for one in requests if one.operation == operation.upper()])
 
-    def _warp_figures(self, requests: list[dict[str, str]]) -> _Figures:
+    def _warp_figures(self, requests: list[WarpRequest]) -> _Figures:
         """Evaluate warp's request log over the same interval as a run of the harness."""
-        if not requests or any(request["error"] for request in requests):
-            raise LoadTestError("warp recorded failed requests, or no requests at all")
         warm_up_s = Steady(_CONCURRENCY, self.duration_s).warm_up_s
-        start = min(datetime.fromisoformat(request["start"]) for request in requests)
-        durations_ms = []
-        for request in requests:
-            end_s = (datetime.fromisoformat(request["end"]) - start).total_seconds()
-            if warm_up_s <= end_s < self.duration_s:
-                durations_ms.append(int(request["duration_ns"]) / 1e6)
+        start_s = min((request.end_s - request.duration_s for request in requests), default=0)
+        durations_ms = [
+            1000 * request.duration_s
+            for request in requests
+            if warm_up_s <= request.end_s - start_s < self.duration_s
+        ]
+        if not durations_ms:
+            raise LoadTestError("warp completed no request. Raise --duration-s.")
         throughput = len(durations_ms) / (self.duration_s - warm_up_s)
         return _Figures(throughput, statistics.median(durations_ms))
-
-    def _output(self, command: list[str], variables: dict[str, str]) -> str:
-        done = subprocess.run(
-            command,
-            env={"PATH": os.environ.get("PATH", os.defpath), "HOME": str(Path.home()), **variables},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=self.duration_s + _WARP_SETUP_S_MAX,
-            check=False,
-        )
-        if done.returncode:
-            raise LoadTestError(f"{command[0]} failed: {(done.stderr or done.stdout)[-500:]}")
-        return done.stdout

@@ -225,6 +225,9 @@ def _add_load_options(parser: argparse.ArgumentParser) -> argparse._ArgumentGrou
     add("--bucket", metavar="NAME", help="existing bucket, in which the run uses only a new prefix")
     add("--prefix", help="parent of the run's prefix")
     add("--storage-class", metavar="NAME", help="storage class of all objects, such as STANDARD_IA")
+    add(
+        "--client", metavar="KIND", help="minimal (default), or boto3 for its headers and checksums"
+    )
 
     add = parser.add_argument_group("verdict", "wrong data always fails the run").add_argument
     add("--thresholds", metavar="FILE", type=Path, help="TOML file with pass/fail limits")

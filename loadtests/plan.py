@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from loadtests.workload import Workload
 from rucket_platform.clients.connection import AddressingStyle
 
-PROTOCOL_VERSION = 3
+PROTOCOL_VERSION = 4
 READ_BACK_S_DEFAULT = 60.0
 COMMAND, REPORT = "rucket_command", "rucket_report"
 """The types of the custom Locust messages."""

@@ -18,6 +18,7 @@ REQUEST_NAMES = {
 }
 """Maps each operation of a mix to its name in reports and thresholds."""
 
+MINIMAL, BOTO3 = "minimal", "boto3"
 CONTENDED, VERSIONED, LOCKED = "contended", "versioned", "locked"
 _FEATURE_REQUESTS = {
     CONTENDED: {"GetObject", "PutObject (conditional)"},
@@ -46,6 +47,7 @@ class Workload:
         prefix: The prefix under which the run creates its own prefix.
         feature: The name of a profile with fixed requests, which replace the sizes and the mix.
         storage_class: The storage class of all objects. If empty, the store chooses.
+        client: Whether the requests are minimal, or look like boto3's.
     """
 
     sizes: tuple[tuple[tuple[int, int], float], ...] = (((KIB, KIB), 1),)
@@ -57,6 +59,7 @@ class Workload:
     prefix: str = ""
     feature: str = ""
     storage_class: str = ""
+    client: str = MINIMAL
 
     @property
     def largest_bytes(self) -> int:
@@ -77,6 +80,7 @@ class Workload:
     def settings(self) -> dict[str, str]:
         """Describe the workload. Two runs are comparable only if their descriptions are equal."""
         chosen = {"storage class": self.storage_class} if self.storage_class else {}
+        chosen |= {} if self.client == MINIMAL else {"client": self.client}
         if self.feature:
             return {"mix": self.feature} | chosen
         sizes = [

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from loadtests.errors import LoadTestError
-from loadtests.workload import GIB, LOCKED, MIB, PROFILES, REQUEST_NAMES, Workload
+from loadtests.workload import BOTO3, GIB, LOCKED, MIB, MINIMAL, PROFILES, REQUEST_NAMES, Workload
 from rucket_platform.settings_file.text_file import read_text, read_toml
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ def _with_fields(workload: Workload, fields: Mapping[str, object]) -> Workload:
     for name, value in fields.items():
         if name not in _PARSERS:
             raise _FieldError(f"unknown field. Choose from {', '.join(_PARSERS)}.", name)
-        if workload.feature and name not in ("bucket", "prefix", "storage_class"):
+        if workload.feature and name not in ("bucket", "prefix", "storage_class", "client"):
             raise _FieldError(f"the requests of the profile {workload.feature} are fixed.", name)
         try:
             workload = replace(workload, **{name: _PARSERS[name](value)})
@@ -210,6 +210,12 @@ def _storage_class(value: object) -> str:
     return value
 
 
+def _client(value: object) -> object:
+    if value not in (MINIMAL, BOTO3):
+        raise _FieldError(f"expected {MINIMAL} or {BOTO3}, but found {value!r}.")
+    return value
+
+
 _PARSERS: dict[str, Callable[[object], Any]] = {
     "sizes": lambda value: _weights(value, _size_range),
     "mix": lambda value: _weights(value, _operation),
@@ -219,4 +225,5 @@ _PARSERS: dict[str, Callable[[object], Any]] = {
     "bucket": _bucket,
     "prefix": _prefix,
     "storage_class": _storage_class,
+    "client": _client,
 }

@@ -1,6 +1,8 @@
 """Sends, times and verifies the requests of a worker. Uses greenlets, but not Locust.
 
 transport      an HTTP connection that never retries
+signing        Signature Version 4
+boto3_requests the headers, checksums and framing of boto3
 client         the S3 requests
 keyspace       the contents that each key may have
 verification   compares responses with the key space

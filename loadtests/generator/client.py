@@ -11,12 +11,12 @@ import time
 from datetime import UTC, datetime
 from html import unescape
 from typing import TYPE_CHECKING, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import unquote_plus, urlsplit
 
 import gevent
 
-from loadtests.bench.clients.endpoints import Endpoint
-from loadtests.bench.clients.signing import Signer
+from loadtests.generator.boto3_requests import boto3_request
+from loadtests.generator.signing import Signer
 from loadtests.generator.transport import Response, S3Error
 from rucket_platform.clients.listings import IncompleteListingError, ListingProgress
 from rucket_platform.clients.retries import may_have_applied
@@ -82,6 +82,7 @@ class S3Client:
             request is to be repeated.
         pace: Waits until the next attempt may be sent.
         storage_class: The storage class of all uploads. If empty, the store chooses.
+        imitates_boto3: Whether requests look like boto3's. Otherwise, they are minimal.
 
     Attributes:
         response: The latest response.
@@ -96,6 +97,8 @@ class S3Client:
         retry: Callable[[int, S3Error], bool] = lambda *_: False,
         pace: Callable[[], None] = lambda: None,
         storage_class: str = "",
+        *,
+        imitates_boto3: bool = False,
     ) -> None:
         url = urlsplit(connection.bucket_url(bucket))
         self._pace = pace
@@ -104,15 +107,9 @@ class S3Client:
         self.uncertain_count = 0
         self._retry = retry
         self.transport = transport
-        self._endpoint = Endpoint(
-            name="target",
-            host=url.hostname or "",
-            port=url.port or 0,
-            access_key=connection.access_key_id,
-            secret_key=connection.secret_access_key,
-            region=connection.s3_region,
-        )
-        self._headers = {"host": url.netloc}
+        self._connection, self._host = connection, url.netloc
+        self._imitates_boto3, self._is_tls = imitates_boto3, url.scheme == "https"
+        self._headers: dict[str, str] = {}
         if connection.session_token:
             self._headers["x-amz-security-token"] = connection.session_token
         self._bucket_path = url.path
@@ -160,7 +157,8 @@ class S3Client:
 
     def list_entries(self, prefix: str, delimiter: str, page_size: int) -> list[Listed]:
         """List all keys and common prefixes under a prefix, following continuation tokens."""
-        query = {"list-type": "2", "prefix": prefix, "max-keys": str(page_size)}
+        query = {"list-type": "2", "prefix": prefix}
+        query |= {"encoding-type": "url"} if self._imitates_boto3 else {"max-keys": str(page_size)}
         query |= {"delimiter": delimiter} if delimiter else {}
         progress = ListingProgress(prefix)
         entries: list[Listed] = []
@@ -168,6 +166,8 @@ class S3Client:
             body = self._send("GET", "", query=query).body.decode(errors="replace")
             page = [*map(_listed, _CONTENTS.findall(body))]
             page += [Listed(unescape(name)) for name in _FOLDER.findall(body)]
+            if "<EncodingType>url<" in body:
+                page = [entry._replace(name=unquote_plus(entry.name)) for entry in page]
             entries += page
             found, flag = _TOKEN.search(body), _TRUNCATED.search(body)
             token = unescape(found[1]) if found else ""
@@ -216,18 +216,36 @@ class S3Client:
         body: Payload = _EMPTY,
         consume: Callable[[bytes], None] | None = None,
     ) -> Response:
-        attempt = 1
+        attempt, pieces = 1, body.pieces
+        path = f"{self._bucket_path}/{key}" if key else self._bucket_path or "/"
+        headers = self._headers | headers if headers else self._headers
+        awaits_continue = self._imitates_boto3 and method == "PUT"
         while True:
             self._pace()
-            head = self._current_signer().head(
-                method,
-                f"{self._bucket_path}/{key}" if key else self._bucket_path or "/",
-                query=query,
-                headers=self._headers | headers if headers else self._headers,
-                body_sha256=body.sha256,
-                body_size=body.size_bytes if method in ("PUT", "POST") else None,
+            if self._imitates_boto3:
+                head, pieces = boto3_request(
+                    self._current_signer(),
+                    method,
+                    path,
+                    query=query,
+                    headers=headers,
+                    pieces=body.pieces,
+                    sha256=body.sha256,
+                    is_tls=self._is_tls,
+                )
+            else:
+                head = self._current_signer().head(
+                    method,
+                    path,
+                    query=query,
+                    headers=headers,
+                    body_sha256=body.sha256,
+                    body_size=body.size_bytes if method in ("PUT", "POST") else None,
+                )
+            response = self.transport.exchange(
+                head, pieces, consume, awaits_continue=awaits_continue
             )
-            if (response := self.transport.exchange(head, body.pieces, consume)).status < 300:
+            if response.status < 300:
                 break
             code = _ERROR_CODE.search(response.body)
             error = S3Error(
@@ -245,7 +263,9 @@ class S3Client:
     def _current_signer(self) -> Signer:
         now_s = time.monotonic()
         if self._signer is None or now_s - self._signed_s > _SIGNATURE_LIFE_S:
-            self._signer = Signer(self._endpoint, datetime.now(UTC))
+            connection = self._connection
+            keys = connection.access_key_id, connection.secret_access_key
+            self._signer = Signer(self._host, connection.s3_region, *keys, datetime.now(UTC))
             self._signed_s = now_s
         return self._signer
 

@@ -30,6 +30,8 @@ _BUFFERED_BYTES_MAX = 16 * 1024 * 1024
 _COALESCED_BYTES_MAX = 64 * 1024
 _BUFFER = memoryview(bytearray(_RECEIVE_BYTES))
 """Shared by all connections, because no greenlet yields between receiving and parsing."""
+_CONTINUE_S_MAX = 1.0
+"""Like boto3, send the body after this time if the server ignores `Expect: 100-continue`."""
 _IDLE_CHECK_S = 0.05
 _IDLE_S_MAX = 4.0
 """An idle connection is replaced before a server's keep-alive timeout can race with a request."""
@@ -145,6 +147,8 @@ class Transport:
         head: bytes,
         body: Sequence[bytes | memoryview] = (),
         consume: Callable[[bytes], None] | None = None,
+        *,
+        awaits_continue: bool = False,
     ) -> Response:
         """Send a request exactly once. `consume` receives the body of a successful response.
 
@@ -156,8 +160,13 @@ class Transport:
             head = head.replace(b" ", b" " + self._origin, 1)[:-2] + self._proxy_lines + b"\r\n"
         try:
             self._connect()
-            is_sent = self._send(head, body)
-            is_reusable = self._receive(response, head, consume) and is_sent
+            early = b""
+            is_sent = self._send(head, () if awaits_continue else body)
+            if awaits_continue and is_sent:
+                early = self._await_head()
+                is_refused = early and not early.startswith(b"HTTP/1.1 100")
+                is_sent = not is_refused and self._send(b"", body)
+            is_reusable = self._receive(response, head, consume, early) and is_sent
             # MinIO closes the connection without notice after it has refused an upload.
             is_reusable = is_reusable and not (body and response.status >= 300)
         except TimeoutError as error:
@@ -214,7 +223,7 @@ class Transport:
         if len(body) == 1 and len(body[0]) <= _COALESCED_BYTES_MAX:
             head, body = head + body[0], ()
         try:
-            if (sent := self._socket.send(head)) < len(head):
+            if head and (sent := self._socket.send(head)) < len(head):
                 self._socket.sendall(head[sent:])
             for number, piece in enumerate(body):
                 self._socket.sendall(piece)
@@ -224,17 +233,27 @@ class Transport:
             return False  # The server may have sent an error before it closed the connection.
         return True
 
+    def _await_head(self) -> bytes:
+        """Return what the server sends up to the end of a response's headers, if it sends any."""
+        early = b""
+        with gevent.Timeout(_CONTINUE_S_MAX, exception=False):
+            while b"\r\n\r\n" not in early and (data := self._socket.recv(4096 - len(early))):
+                early += data
+        return early
+
     def _receive(
-        self, response: Response, head: bytes, consume: Callable[[bytes], None] | None
+        self, response: Response, head: bytes, consume: Callable[[bytes], None] | None, early: bytes
     ) -> bool:
-        """Read a response, and return whether the connection can be reused."""
+        """Read a response that begins with `early`. Return whether the connection can be reused."""
         parser = httptools.HttpResponseParser(response)  # type: ignore[arg-type, unused-ignore]
         self.first_byte_s = 0.0
         buffered_bytes = unreported_bytes = 0
-        # Waiting first saves a failed read, and keeps a fast connection from starving the others.
-        socket.wait(self._readable, self._timeout_s)
-        while count := self._socket.recv_into(_BUFFER):
-            parser.feed_data(_BUFFER[:count])
+        if not early:
+            # Waiting first saves a failed read, and keeps a fast connection from starving others.
+            socket.wait(self._readable, self._timeout_s)
+        while count := len(early) or self._socket.recv_into(_BUFFER):
+            parser.feed_data(early or _BUFFER[:count])
+            early = b""
             response.status = parser.get_status_code()
             buffered_bytes += count
             if response.pieces and consume is not None and response.status < 300:

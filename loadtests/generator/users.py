@@ -28,7 +28,7 @@ from loadtests.generator.verification import (
 )
 from loadtests.manifest.entries import Entry
 from loadtests.recording import CHECK, LISTING_CHECK
-from loadtests.workload import REQUEST_NAMES
+from loadtests.workload import BOTO3, REQUEST_NAMES
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.retries import Retries
 
@@ -85,8 +85,10 @@ class WorkerContext:
             route.address,
             connection.bucket_url(plan.bucket),
         )
-        storage_class = plan.workload.storage_class
-        return S3Client(connection, plan.bucket, transport, retry, pace, storage_class)
+        storage_class, is_boto3 = plan.workload.storage_class, plan.workload.client == BOTO3
+        return S3Client(
+            connection, plan.bucket, transport, retry, pace, storage_class, imitates_boto3=is_boto3
+        )
 
     def entries(self) -> Iterator[Entry]:
         """Yield the state of each key for a manifest."""

@@ -1,19 +1,13 @@
 """The load generator's signatures. Source: Amazon S3 API reference, signature examples."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
-from loadtests.bench.clients.endpoints import Endpoint
-from loadtests.bench.clients.signing import Signer, canonical_query
+from loadtests.generator.signing import Signer, canonical_query
 
-EXAMPLE = Endpoint(
-    "example",
-    "examplebucket.s3.amazonaws.com",
-    80,
-    "AKIAIOSFODNN7EXAMPLE",
-    "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+KEYS = "AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
+SIGNER = Signer(
+    "examplebucket.s3.amazonaws.com", "us-east-1", *KEYS, datetime(2013, 5, 24, tzinfo=UTC)
 )
-SIGNER = Signer(EXAMPLE, datetime(2013, 5, 24, tzinfo=UTC))
 
 
 def test_get_object_is_signed_as_in_the_reference() -> None:
@@ -50,17 +44,3 @@ def test_body_size_is_sent_but_not_signed() -> None:
 def test_query_is_sorted_as_it_is_quoted() -> None:
     """Slashes and blanks are quoted, empty values keep their sign."""
     assert canonical_query({"uploads": "", "prefix": "a/b c~"}) == "prefix=a%2Fb%20c~&uploads="
-
-
-def test_chunks_are_signed_as_in_the_reference() -> None:
-    """The reference's PUT of 65 KiB, in two chunks and the empty last one."""
-    signer = Signer(replace(EXAMPLE, host="s3.amazonaws.com"), datetime(2013, 5, 24, tzinfo=UTC))
-    headers = {"content-length": "66824", "x-amz-storage-class": "REDUCED_REDUNDANCY"}
-
-    _, body = signer.put_in_chunks("/examplebucket/chunkObject.txt", b"a" * 66_560, headers)
-
-    assert len(body) == 66_824
-    assert body.endswith(
-        b"\r\n0;chunk-signature="
-        b"b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9\r\n\r\n"
-    )

@@ -213,7 +213,7 @@ def test_the_conversion_keeps_the_keys_and_the_options_of_each_bucket(project):
     (project.node_directory("eu", "eu-1") / "access-keys.json").write_text("{}")
 
     assert "plain `pulumi` cannot convert" in project.pulumi(*_UP, expect=1).all
-    declare("protected")
+    declare("protected", "retained")
     assert "replaced" not in project.run("up").err
 
     assert project.regions()["eu"] == before
@@ -221,6 +221,8 @@ def test_the_conversion_keeps_the_keys_and_the_options_of_each_bucket(project):
     assert not [each for each in _resources(project) if each["type"].endswith(":Bucket")]
     project.pulumi("preview", "--expect-no-changes")
     assert "RUCKET_UNPROTECT=protected" in project.run("down", expect=1).err
+    project.run("down", "--unprotect", "protected", extra=_NO_CONSENT)
+    project.run("up")
     declare()
     assert "RUCKET_UNPROTECT=protected" in project.run("up", expect=1).err
     project.run("up", "--unprotect", "protected")

@@ -2,7 +2,7 @@
 
 No other code knows those resources. The first `up` copies their state into the region's `Contents`
 and `Routing`, and the engine then deletes them, which only forgets. Their options `protect` and
-`retain_on_delete` move to the input `guards` of the `ChangeCheck`.
+`retain_on_delete` move to the ledger, which outlives the state.
 
 The engine cannot delete a protected resource, and no provider can change that option. `rucketctl`
 therefore edits such a state first, with `release_protected`.

@@ -5,7 +5,7 @@ Every node has a copy of the whole ledger, so the ledger outlives the Pulumi sta
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
@@ -99,11 +99,14 @@ class RegionLedger:
         generation: Rises each time that a finished `up` saves the ledger.
         revoked: The users with the keys that the stack has deleted, and the other grants that it
             has removed, oldest first. A restore can bring them back.
+        guards: The option `protect` or `retainOnDelete` that an item had as a resource of an
+            earlier release, by title. No program can set these options again after a destroy.
     """
 
     generation: int = 0
     entries: tuple[Entry, ...] = ()
     revoked: tuple[Entry, ...] = ()
+    guards: Mapping[str, str] = field(default_factory=dict)
 
 
 Ledger = dict[str, RegionLedger]
@@ -140,7 +143,8 @@ def merged(copies: Iterable[Ledger]) -> Ledger:
                 result[name] = part
             elif part.generation == known.generation and part != known:
                 entries = combined((*known.entries, *part.entries))
-                result[name] = replace(known, entries=tuple(entries.values()))
+                guards = {**part.guards, **known.guards}
+                result[name] = replace(known, entries=tuple(entries.values()), guards=guards)
     return result
 
 
@@ -175,6 +179,7 @@ def encode(ledger: Ledger) -> dict[str, Any]:
             "generation": part.generation,
             "entries": [encode_entry(entry) for entry in part.entries],
             "revoked": [encode_entry(entry) for entry in part.revoked],
+            **({"guards": dict(part.guards)} if part.guards else {}),
         }
         for name, part in ledger.items()
     }
@@ -199,6 +204,7 @@ def decode(document: Mapping[str, Any]) -> Ledger:
                 int(part["generation"]),
                 tuple(map(decode_entry, part["entries"])),
                 tuple(map(decode_entry, part["revoked"])),
+                dict(part.get("guards", {})),
             )
             for name, part in document["regions"].items()
         }

@@ -25,7 +25,6 @@ from rucket_platform.provider.plan.conversion import Conversion, read_conversion
 from rucket_platform.provider.plan.copy_backlog import copy_backlog
 from rucket_platform.provider.plan.declarations import first_ledger
 from rucket_platform.provider.plan.execution import await_delivery, carry_out
-from rucket_platform.provider.plan.items import thing_of
 from rucket_platform.provider.plan.ledger import (
     USERS,
     Kind,
@@ -44,7 +43,7 @@ from rucket_platform.provider.plan.protection import (
     regions_with_contents,
     resource_guards,
     unprotect_advice,
-    unprotected_names,
+    with_item_guards,
 )
 from rucket_platform.provider.plan.recording import (
     finished,
@@ -63,7 +62,6 @@ if TYPE_CHECKING:
     from rucket_platform.provider.guards.region_layout import RegionLayout
     from rucket_platform.provider.plan.ledger import Ledger, Thing
     from rucket_platform.provider.plan.planning import Removal
-    from rucket_platform.provider.plan.protection import Guards
     from rucket_platform.provider.properties import Properties
     from rucket_platform.substrates.helm_releases import HelmReleases
 
@@ -71,7 +69,6 @@ if TYPE_CHECKING:
 
 LEDGER: Final = "ledger"
 """The input in which a `ChangeCheck` keeps the state's copy of the ledger."""
-_GUARDS: Final = "guards"
 _RUN_ID: Final = "run_id"
 _IS_CONVERTED: Final = "is_converted"
 
@@ -97,7 +94,6 @@ class Planner:
         self._plan = Plan()
         self._copies: list[Ledger] = []
         self._stack = self._run_id = ""
-        self._item_guards: Guards = {}
         self._admitted: set[str] = set()
         self._has_recorded = False
         self.conversion = Conversion()
@@ -134,11 +130,11 @@ class Planner:
             any(layout.replicas for layout in self._layouts.values()),
             lost=lost_regions(),
             adopted=frozenset(os.environ.get(ADOPT_REGIONS, "").split()),
-            guards=[self._item_guards],
             accepted=frozenset(os.environ.get(ACCEPT_REVIVED, "").split()),
             may_erase=erasure.has_consent(),
         )
-        situation = replace(situation, ledger=self._load(old, situation))
+        ledger = with_item_guards(self._load(old, situation), self.conversion.guards)
+        situation = replace(situation, ledger=ledger)
         admins = {}
         if situation.ledger:
             found = {name: self._running(name, inputs["contents"][name]) for name in declared}
@@ -169,7 +165,6 @@ class Planner:
             _logger.warning("To erase data, %s.", erasure.consent_advice("up"))
         return {
             LEDGER: encode(situation.ledger),
-            _GUARDS: self._remaining_guards(situation),
             _IS_CONVERTED: not self.conversion.is_pending,
             _RUN_ID: self._run_id,
         }
@@ -181,19 +176,6 @@ class Planner:
             self.conversion = read_conversion(
                 self._stack, ignores_retention=had_no_ledger and (replicated or not old)
             )
-        for guards in (self.conversion.guards, old.get(_GUARDS) or {}):
-            for region, titles in guards.items():
-                kept = titles.keys() - unprotected_names(titles)
-                self._item_guards.setdefault(region, {}).update({it: titles[it] for it in kept})
-
-    def _remaining_guards(self, situation: Situation) -> Guards:
-        """Drop the options of the items that have left the stack."""
-        known = {entry.thing for part in situation.ledger.values() for entry in part.entries}
-        known |= situation.declared_anywhere.keys()
-        return {
-            region: {title: guard for title, guard in titles.items() if thing_of(title) in known}
-            for region, titles in self._item_guards.items()
-        }
 
     def _guarded_plan(
         self, situation: Situation, expected: Iterable[str] = ()
@@ -216,7 +198,7 @@ class Planner:
             )
         situation = replace(
             situation,
-            guards=[*situation.guards, resource_guards(resources)],
+            guards=resource_guards(resources),
             forgotten=frozenset(expected) - regions_with_contents(resources),
         )
         return situation, make_plan(situation)
@@ -234,7 +216,7 @@ class Planner:
 
     def protected_items(self, region: str) -> list[str]:
         """Return the titles of the items that had the option `protect` in an earlier release."""
-        guards = self._item_guards.get(region, {})
+        guards = {} if self._situation is None else self._situation.item_guards.get(region, {})
         return sorted(title for title, guard in guards.items() if guard == Guard.PROTECT)
 
     def has_recorded_user(self, name: str) -> bool:
@@ -335,7 +317,7 @@ class Planner:
         """
         layouts, checked = list(self._layouts.values()), self._checked()
         self._require_admitted(checked.declared)
-        ledger = merged([checked.ledger, *storage.read_copies(layouts)])
+        ledger = with_item_guards(merged([checked.ledger, *storage.read_copies(layouts)]), {})
         ready = {name: require_connection(each) for name, each in connections.items()}
         admins = {name: AdminClient(connection) for name, connection in ready.items()}
         situation, problems = _observed(replace(checked, ledger=ledger), admins)

@@ -283,7 +283,7 @@ class _RegionPlanner:
             )
             return
         advice = "To remove it, first finish an `up` without Pulumi's option `protect`."
-        if any(str(entry) in titles for each in self._situation.guards for titles in each.values()):
+        if any(str(entry) in titles for titles in self._situation.item_guards.values()):
             advice = unprotect_advice([str(entry)])
         self._plan.refusals.append(f"{subject} is protected, so declare it again. {advice}")
 

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 import shlex
+from dataclasses import replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 from rucket_platform.provider.plan.items import CONTENTS, split_title
+from rucket_platform.provider.plan.ledger import RegionLedger
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from rucket_platform.provider.engine.stack_state import Resource
+    from rucket_platform.provider.plan.ledger import Ledger
 
 UNPROTECT: Final = "RUCKET_UNPROTECT"
 """The variable that names the items which lose the options that they had in an earlier release."""
@@ -67,6 +70,18 @@ def retained_without_nodes(resources: Iterable[Resource]) -> list[str]:
 def regions_with_contents(resources: Iterable[Resource]) -> set[str]:
     """Return the regions whose `Contents` is in the state."""
     return {each["urn"].rpartition("::")[2] for each in resources if each["type"] == CONTENTS}
+
+
+def with_item_guards(ledger: Ledger, converted: Guards) -> Ledger:
+    """Add the options of converted items, and drop the options that the operator has released."""
+    generation = max((part.generation for part in ledger.values()), default=0)
+    result = {}
+    for region in ledger | converted:
+        part = ledger.get(region, RegionLedger(generation))
+        guards = {**part.guards, **converted.get(region, {})}
+        kept = sorted(guards.keys() - unprotected_names(guards))
+        result[region] = replace(part, guards={title: guards[title] for title in kept})
+    return result
 
 
 def unprotected_names(titles: Iterable[str]) -> set[str]:

@@ -10,7 +10,6 @@ from rucket_platform.provider.plan.ledger import (
     Entry,
     Kind,
     OnRemoval,
-    RegionLedger,
     combined,
 )
 from rucket_platform.provider.plan.planning import foreign_keys
@@ -39,8 +38,8 @@ def with_replicas(situation: Situation) -> Ledger:
         if name in situation.declared or part.generation == situation.generation
     }
     for name in filter(situation.is_joined, situation.declared):
-        entries = tuple(situation.recorded(name).values())
-        ledger[name] = RegionLedger(situation.generation, entries, situation.revoked(name))
+        entries, revoked = situation.recorded(name).values(), situation.revoked(name)
+        ledger[name] = situation.next_part(name, situation.generation, entries, revoked)
     return ledger
 
 
@@ -76,7 +75,9 @@ def with_intent(situation: Situation, region: str) -> Ledger:
         recorded[entry.thing] = replace(
             entry, settings=tuple(sorted(settings)), on_removal=on_removal
         )
-    part = RegionLedger(situation.generation, tuple(recorded.values()), situation.revoked(region))
+    part = situation.next_part(
+        region, situation.generation, recorded.values(), situation.revoked(region)
+    )
     return {**situation.ledger, region: part}
 
 
@@ -93,9 +94,10 @@ def finished(situation: Situation, key_ids: Mapping[str, Mapping[str, Sequence[s
         revoked = dict.fromkeys((*situation.revoked(region), *_revoked(situation, region, kept)))
         keys = [entry for entry in revoked if entry.kind in USERS]
         grants = [entry for entry in revoked if entry.kind not in USERS]
-        parts[region] = RegionLedger(
+        parts[region] = situation.next_part(
+            region,
             situation.generation + 1,
-            tuple(entry for _, entry in sorted(entries.items())),
+            (entry for _, entry in sorted(entries.items())),
             (*keys[-REVOKED_USERS_MAX:], *grants[-REVOKED_USERS_MAX:]),
         )
     return parts

@@ -11,7 +11,7 @@ from rucket_platform.provider.plan.ledger import Kind, OnRemoval, RegionLedger, 
 from rucket_platform.provider.plan.protection import ALL, Guard
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rucket_platform.provider.plan.ledger import Entry, Ledger, Thing
     from rucket_platform.provider.plan.protection import Guards
@@ -55,7 +55,7 @@ class Situation:
         lost, adopted: The regions that the operator has given up or is taking over.
         backlogs: What the source of each removed copy has not sent, by the name of the copy's key.
             Empty if the source has sent everything, and omitted if that is unknown.
-        guards: What Pulumi's options keep.
+        guards: What the options of the current resources keep. The ledger has earlier options.
         forgotten: The regions whose contents alone have been deleted from the state.
         accepted: The names of the revived things that the operator wants to leave in place.
         may_erase: Whether the operator has consented to erasing data.
@@ -68,7 +68,7 @@ class Situation:
     lost: frozenset[str] = frozenset()
     adopted: frozenset[str] = frozenset()
     backlogs: Mapping[str, str] = field(default_factory=dict)
-    guards: Sequence[Guards] = ()
+    guards: Guards = field(default_factory=dict)
     forgotten: frozenset[str] = frozenset()
     accepted: frozenset[str] = frozenset()
     may_erase: bool = False
@@ -88,6 +88,11 @@ class Situation:
         """The declarations of each region by themselves."""
         return {region: combined(entries) for region, entries in self.declared.items()}
 
+    @cached_property
+    def item_guards(self) -> Guards:
+        """The options that single items have kept from an earlier release."""
+        return {region: dict(part.guards) for region, part in self.ledger.items()}
+
     def declaration(self, region: str, entry: Entry) -> Entry | None:
         """Return what keeps a recorded thing in a region, if anything does."""
         is_shared = self.replicates or entry.is_shared
@@ -97,7 +102,7 @@ class Situation:
         """Return the strictest option on a thing. A deletion reaches all regions that share it."""
         found = (
             Guard(guard)
-            for guards in self.guards
+            for guards in (self.guards, self.item_guards)
             for place, titles in guards.items()
             if place in (ALL, region) or (self.replicates and place in self.declared)
             for title, guard in titles.items()
@@ -137,6 +142,13 @@ class Situation:
         """Return the keys, identities and bucket settings that the stack has removed."""
         revoked = self.ledger.get(region, RegionLedger()).revoked
         return tuple(it for it in revoked if it.key_ids or it.name not in self.accepted)
+
+    def next_part(
+        self, region: str, generation: int, entries: Iterable[Entry], revoked: Iterable[Entry]
+    ) -> RegionLedger:
+        """Return a new record of a region, which keeps the options of its items."""
+        guards = self.item_guards.get(region, {})
+        return RegionLedger(generation, tuple(entries), tuple(revoked), guards)
 
     def _entries(self, region: str) -> Sequence[Entry]:
         part = self.ledger.get(region, RegionLedger())

@@ -1,8 +1,13 @@
 """The state of earlier releases, in which each bucket and identity was a resource."""
 
-from rucket_platform.provider.plan.conversion import convert, release_protected
+import pytest
+
+from rucket_platform.provider.plan import planner
+from rucket_platform.provider.plan.conversion import Conversion, convert, release_protected
 from rucket_platform.provider.plan.items import CONTENTS, ROUTING
 from rucket_platform.provider.plan.ledger import Entry, Kind, RegionLedger
+from rucket_platform.provider.plan.protection import UNPROTECT
+from tests.unit.platform.provider.plan.memory_world import MemoryWorld
 
 _REGION = {"urn": "urn::rucket:platform:Region::eu", "type": "rucket:platform:Region"}
 
@@ -85,3 +90,49 @@ def test_the_first_ledger_learns_the_identities_of_a_region_that_does_not_replic
         Entry(Kind.USER, "app", ("eu",), key_ids=("B",)),
         Entry(Kind.ROLE, "ci", ("eu",)),
     )
+
+
+def _stack(*names):
+    buckets = [{"name": name, "force_destroy": True} for name in names]
+    return {"replicate": False, "regions": [{"name": "eu", "buckets": buckets}]}
+
+
+def _converted_world(monkeypatch, option):
+    """Return a stack whose bucket `photos` had the option as a resource of its own."""
+    world = MemoryWorld(monkeypatch)
+    with monkeypatch.context() as patch:
+        found = Conversion(guards={"eu": {"bucket photos": option}})
+        patch.setattr(planner, "read_conversion", lambda *_, **__: found)
+        assert world.run("up", _stack("photos"), {}).is_done
+    world.put("eu", "photos", "a", ["eu"])
+    return world
+
+
+@pytest.mark.parametrize("option", ["protect", "retainOnDelete"])
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_an_option_of_an_earlier_release_outlives_the_state(monkeypatch, option, is_interrupted):
+    world = _converted_world(monkeypatch, option)
+    world.lose_state()
+    world.run("up", _stack("photos", "reports"), {}, is_interrupted=is_interrupted)
+    world.lose_state()
+    assert world.run("up", _stack("photos"), {}).is_done
+
+    # A retained bucket that returns to the stack is retained again.
+    for names in ([], ["photos"], []):
+        is_refused = option == "protect" and not names
+        assert world.run("up", _stack(*names), {}).is_done != is_refused
+        assert world.has("eu", "photos", "a")
+
+
+@pytest.mark.parametrize("option", ["protect", "retainOnDelete"])
+def test_a_finished_up_drops_the_option_for_good(monkeypatch, option):
+    world = _converted_world(monkeypatch, option)
+    world.save_state()
+    with monkeypatch.context() as patch:
+        patch.setenv(UNPROTECT, "photos")
+        assert not world.run("preview", _stack("photos"), {}).is_unchanged
+        assert world.run("up", _stack("photos"), {}).is_done
+    world.restore_state()
+
+    assert world.run("up", _stack(), {}).is_done
+    assert not world.has("eu", "photos", "a")

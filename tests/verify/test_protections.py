@@ -7,7 +7,7 @@ import re
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from contextlib import closing, contextmanager
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -35,6 +35,7 @@ from rucket_platform.s3model.protections import protected
 from rucket_platform.s3model.random_programs import random_protected_program
 from rucket_platform.s3model.steps import Needs, Program, elsewhere, from_elsewhere, optional, step
 from rucket_platform.targets.cleanup import StillLocked, unprotect
+from rucket_platform.targets.local_server import local_server
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.s3_checks import S3Checks
@@ -87,6 +88,12 @@ def run(region, scratch, progress):
 
 @pytest.fixture
 def campaign(region, scratch):
+    with _campaign(region, scratch) as campaign:
+        yield campaign
+
+
+@contextmanager
+def _campaign(region, scratch):
     def allocate(needs):
         return Bucket(scratch.bucket(region, is_protected=True, has_lock=needs is Needs.LOCKED))
 
@@ -317,6 +324,45 @@ def test_a_feature_that_is_missing_or_blocked_is_not_supported(run, plant, check
     plant(fault)
 
     assert [evidence.status for evidence in run(check)] == [Status.NOT_SUPPORTED]
+
+
+def _copies_of_a_customer_key_object():
+    source_key = guards.customer_key(1, "CopySource")
+    return protected(
+        *guards.customer_key_probes(),
+        ways.put("k", **guards.customer_key(1)),
+        ways.start("drop/sink"),
+        *guards.copies_of("k", **source_key),
+        ways.copy("other", "k", **source_key, **guards.customer_key(2)),
+    )
+
+
+def test_a_store_without_sse_s3_may_refuse_a_copy_that_it_cannot_encrypt(plant):
+    encryption = {"customer_keys_without_tls": True}
+    with local_server({"server": {"workers": 1}, "storage": {"encryption": encryption}}) as server:
+        target = server.start()
+        region = Region("", target, responding=[target.endpoint])
+        with _campaign(region, Scratch(Subject("test", (region,)), threading.Event())) as campaign:
+            assert campaign.run([_copies_of_a_customer_key_object()]).findings == {}
+
+            plant(refuses(on("CopyObject", "SSECustomerKey"), 400, "InvalidRequest"))
+
+            outcome = campaign.run([_copies_of_a_customer_key_object()])
+
+    assert outcome.findings.keys() == {"refused/CopyObject/InvalidRequest"}
+
+
+def test_a_store_with_sse_s3_must_copy_an_sse_c_object(campaign, plant):
+    is_copy = on("CopyObject", "CopySourceSSECustomerKey")
+
+    def lacks_own_key(call):
+        return is_copy(call) and "SSECustomerKey" not in call.parameters
+
+    plant(refuses(lacks_own_key, 400, "InvalidRequest"))
+
+    outcome = campaign.run([_copies_of_a_customer_key_object()])
+
+    assert outcome.findings.keys() == {"refused/CopyObject/InvalidRequest"}
 
 
 def test_a_store_that_ignores_the_host_gets_no_virtual_hosted_write(run, plant):

@@ -264,7 +264,12 @@ def customer_key_probes() -> list[Step]:
     alone = {"Rules": [{"BlockedEncryptionTypes": NOTHING_BLOCKED}]}
     unblock = [step("PutBucketEncryption", ServerSideEncryptionConfiguration=alone)]
     unblock.append(set_encryption(BlockedEncryptionTypes=NOTHING_BLOCKED))
-    return [*optional(unblock), *probe([put("probe", **customer_key(1))])]
+    # The response to SSE-S3 shows whether the store can encrypt a copy by itself.
+    return [
+        *optional(unblock),
+        *probe([put("probe", **customer_key(1))]),
+        *optional([put("probe", **SSE_S3)]),
+    ]
 
 
 def _for_caller(steps: Iterable[Step], how: dict[str, Any]) -> list[Step]:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from rucket_platform.s3model.model.state import Bucket, Protection
 
 _READS = frozenset({"GetObject", "HeadObject", "GetObjectAttributes"})
+_UNSUPPORTED = (400, 501)
 
 
 def key_of(exchange: Exchange, prefix: str = "") -> str:
@@ -40,6 +41,8 @@ def check(bucket: Bucket, exchange: Exchange) -> None:
     algorithm = given.get("ServerSideEncryption")
     if algorithm and (algorithm != "AES256" or key_of(exchange)):
         exchange.must_refuse("encryption-parameters", 400)
+    elif algorithm and operation == "PutObject" and not exchange.is_refusable:
+        bucket.lacks_sse_s3 = exchange.response.status in _UNSUPPORTED
     version = bucket.find(given.get("Key", ""), given.get("VersionId"))
     if operation in _READS and version and not version.is_marker:
         _require_key(exchange, version.protection)
@@ -49,6 +52,9 @@ def check(bucket: Bucket, exchange: Exchange) -> None:
         source = bucket.named(named).find(named["Key"], named.get("VersionId"))
         if source and not source.is_marker:
             _require_key(exchange, source.protection, "CopySource")
+            # Amazon S3 encrypts such a copy with SSE-S3. Refusing it is safer than plaintext.
+            if source.protection.customer_key and bucket.lacks_sse_s3 and not key_of(exchange):
+                exchange.may_refuse(_UNSUPPORTED)
     upload = next((one for one in bucket.uploads if one.id == given.get("UploadId")), None)
     if upload and upload.protection.customer_key:
         exchange.has_opaque_etag = True

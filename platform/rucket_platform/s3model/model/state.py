@@ -209,6 +209,7 @@ class Bucket:
         former_etags: The ETag that each key had before it was last overwritten or deleted.
         changed_s: When the latest write or deletion of each key started.
         has_tagging: Whether the store has shown that it supports tags.
+        lacks_sse_s3: Whether the store has refused a valid request for SSE-S3.
         alternatives: The other states that all responses so far allow.
         is_protected: Whether the program controls the bucket's protections.
         neighbor: The program's other bucket, for copies between buckets.
@@ -226,6 +227,7 @@ class Bucket:
     uploads: list[Upload] = field(default_factory=list)
     cursor: Cursor | None = None
     has_tagging: bool = False
+    lacks_sse_s3: bool = False
     alternatives: list[Bucket] = field(default_factory=list)
     is_protected: bool = False
     settings: Settings = field(default_factory=Settings)

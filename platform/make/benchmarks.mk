@@ -125,8 +125,8 @@ bench-rate-limits: .venv/installed ## Send ten times a user's rate limits, and m
 	@.venv/bin/python -m loadtests.bench.overload.rate_limits $(ARGS)
 
 .PHONY: bench-limited-clients
-bench-limited-clients: .venv/installed ## Give real clients a minute of work at a rate limit: make bench-limited-clients DUCKDB=CONDA_ENVIRONMENT
-	@RUCKET_DUCKDB="$(DUCKDB)" .venv/bin/pytest tests/clients/limits/minute_of_work.py -n 4 -rsP $(ARGS)
+bench-limited-clients: .venv/installed ## Give real clients a minute of work at a rate limit (installs DuckDB with micromamba)
+	@.venv/bin/pytest tests/clients/limits/minute_of_work.py -n 4 -rsP $(ARGS)
 
 .PHONY: bench-import
 bench-import: .venv/installed ## Measure the object import's speed and memory: make bench-import ARGS="--minio FILE --rclone FILE"

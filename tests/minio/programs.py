@@ -39,23 +39,28 @@ _POLLS_PER_S: Final = 10
 
 @cache
 def find_program(name: str) -> Path:
-    """Returns a program from PATH, or installs it from conda-forge into the user's cache.
-
-    Outside CI, the test is skipped if neither the program nor micromamba is available.
-    """
+    """Returns a program from PATH, or from conda-forge."""
     found = shutil.which(name) if name in {"mc", "minio"} else None
     # Midnight Commander is also called mc. Other programs always have the pinned version.
     if found and b"MinIO" in subprocess.check_output([found, "--version"]):
         return Path(found)
-    prefix = cache_directory() / f"{PACKAGES[name].replace('=', '-')}-{release_platform()}"
+    return conda_program(name, PACKAGES[name])
+
+
+def conda_program(name: str, *packages: str) -> Path:
+    """Returns a program of conda-forge's packages, which are installed into the user's cache once.
+
+    Outside CI, the test is skipped if neither the program nor micromamba is available.
+    """
+    prefix = cache_directory() / f"{packages[0].replace('=', '-')}-{release_platform()}"
     prefix.parent.mkdir(parents=True, exist_ok=True)
     with Path(f"{prefix}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not os.access(prefix / "bin" / name, os.X_OK):
             if shutil.which("micromamba") is None and not os.environ.get("CI"):
-                pytest.skip(f"neither {name} nor micromamba, which installs it, is on PATH")
+                pytest.skip(f"micromamba, which installs {packages[0]}, is not on PATH")
             command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(prefix)]
-            command += ["--channel", "conda-forge", PACKAGES[name]]
+            command += ["--channel", "conda-forge", *packages]
             subprocess.run(command, check=True, timeout=INSTALL_TIMEOUT_S)
     return prefix / "bin" / name
 

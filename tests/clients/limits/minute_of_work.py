@@ -15,6 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.clients.locked_environments import AWS_SDK_JAVA_2, RCLONE
+from tests.minio.programs import conda_program
 from tests.support.raw_http import RawClient
 from tests.support.server import ROOT, RucketProcess
 
@@ -23,6 +24,8 @@ pytestmark = pytest.mark.clients
 HERE = Path(__file__).parent
 KIB, MIB = 1024, 1024 * 1024
 WORK_S = 60
+# DuckDB's wheels lack httpfs, which they would download at run time.
+DUCKDB_PACKAGES = ("python-duckdb=1.5.1", "duckdb-extension-httpfs=1.5.1")
 
 
 class Work(NamedTuple):
@@ -75,9 +78,7 @@ def command_for(work, provide_client):
             paths = ["files", remote] if work.direction == "upload" else [remote, "copies"]
             return [*provide_client(RCLONE), "copy", *paths]
         case "duckdb":
-            if not (prefix := os.environ.get("RUCKET_DUCKDB")):
-                pytest.skip("DUCKDB must name a conda environment with DuckDB and httpfs")
-            python = Path(prefix, "bin", "python")
+            python = conda_program("python", *DUCKDB_PACKAGES)
             return [python, HERE / "transfers.py", work.client, *arguments]
     return [sys.executable, HERE / "transfers.py", work.client, *arguments]
 

@@ -537,3 +537,31 @@ def test_a_script_runs_behind_a_rate_limit_with_only_virtual_hosts(
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", store.secret_access_key)
         with virtual_hosts_only(tmp_path, store.endpoint, rate=20) as endpoint:
             subprocess.run([sys.executable, "-", endpoint], input=source, text=True, check=True)
+
+
+def test_a_write_that_is_denied_only_for_its_metadata_is_a_difference(run, plant):
+    def misreads_spaces(call, send):
+        has_spaces = "spaces" in call.parameters.get("Metadata", ())
+        return error(403, "AccessDenied") if has_spaces else send(call)
+
+    plant(misreads_spaces)
+
+    (evidence,) = run("Write and read", limits=Limits(lambda: math.inf, shrink_s=0))
+
+    assert [one.name for one in evidence.differences] == ["metadata-values"]
+
+
+@pytest.mark.parametrize(
+    ("ending", "names"), [("long", {"server-error/PutObject/key-names/long"}), ("", set())]
+)
+def test_a_503_is_a_difference_only_while_ordinary_writes_succeed(campaign, plant, ending, names):
+    def fails(call, send):
+        is_affected = call.operation == "PutObject" and call.parameters["Key"].endswith(ending)
+        return error(503, "ServiceUnavailable") if is_affected else send(call)
+
+    plant(fails)
+
+    outcome = campaign.run([Program([ways.put("long")], alias="key-names/long")])
+
+    assert outcome.findings.keys() == names
+    assert bool(outcome.obstacles) is not bool(names)

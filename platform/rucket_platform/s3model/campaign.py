@@ -16,14 +16,15 @@ from rucket_platform.s3model.execution import Execution, settling_pauses_s
 from rucket_platform.s3model.model.state import Bucket, Site
 from rucket_platform.s3model.parallel import in_parallel
 from rucket_platform.s3model.shrinking import shrink
-from rucket_platform.s3model.steps import Needs, Step, Together
+from rucket_platform.s3model.steps import Needs, Program, Step, Together
+from rucket_platform.s3model.ways import put
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.execution import Finding
-    from rucket_platform.s3model.steps import Action, Program
+    from rucket_platform.s3model.steps import Action
 
 _WIDTH = 8
 _ATTEMPTS_MAX = 6
@@ -192,14 +193,24 @@ class Campaign:
             positions.append(len(failed.trace))
             if positions.count(positions[-1]) >= _SAME_FAILURES_MAX:
                 break
-        last = executions[-1]
-        assert last.failed_write is not None
-        response = last.failed_write.trace[-1].response  # type: ignore[union-attr]
-        if positions.count(positions[-1]) < _SAME_FAILURES_MAX or response.status == 503:
-            last.obstacles.append(f"{last.failed_write.difference.text} Writes fail too often.")
+        last, failed = executions[-1], executions[-1].failed_write
+        assert failed is not None
+        is_lasting = positions.count(positions[-1]) >= _SAME_FAILURES_MAX
+        if is_lasting and failed.trace[-1].response.status == 503:  # type: ignore[union-attr]
+            # This status normally means an outage, but Garage also returns it for a long key.
+            is_lasting = bool(program.alias) and self._accepts_ordinary_write(deadline_s)
+            name = f"{failed.difference.name}/{program.alias}"
+            failed = replace(failed, difference=replace(failed.difference, name=name))
+        if is_lasting:
+            last.findings.setdefault(failed.difference.name, failed)
         else:
-            last.findings.setdefault(last.failed_write.difference.name, last.failed_write)
+            last.obstacles.append(f"{failed.difference.text} Writes fail too often.")
         return executions
+
+    def _accepts_ordinary_write(self, deadline_s: Callable[[], float]) -> bool:
+        control = self._execution(Program([put("k")]))
+        control.run(control.program.actions, deadline_s)
+        return control.bucket.current(f"{control.bucket.prefix}k") is not None
 
     def _execution(self, program: Program) -> Execution:
         number = next(self._numbers)

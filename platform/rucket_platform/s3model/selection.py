@@ -164,9 +164,11 @@ def _write_and_read() -> Iterator[Program]:
         put("long", Metadata={"long": "abcdefghij" * 170}),
         put("too-long", Metadata={"a": "x" * 1500, "b": "y" * 1500}),
     )
-    yield _program(put("k", Metadata={"spaces": "a  b", "empty": ""}), alias="metadata-values")
+    # The first write shows that a denial of the second is not a missing permission.
+    spaces = {"spaces": "a  b", "empty": ""}
+    yield _program(put("plain"), put("k", Metadata=spaces), alias="metadata-values")
     symbols = {"under_score": "a", "quoted": '"x"'}
-    yield _program(put("k", Metadata=symbols), alias="metadata-symbols")
+    yield _program(put("plain"), put("k", Metadata=symbols), alias="metadata-symbols")
     singly = (get("stored", **{name: value}) for name, value in OVERRIDES.items())
     overridden = (
         read(key, via=via, **OVERRIDES)
@@ -428,7 +430,7 @@ def _unusual_keys() -> Iterator[Program]:
     yield exercise("control-characters", ("line\nbreak", "tab\there"))
     yield exercise("slashes", ("a//b", "a/b", "/c", "c"), Needs.TEMPORARY)
     yield exercise("dots", ("a/./b", "a/b", "d/../e", "e"), Needs.TEMPORARY)
-    yield _program(put("k*to*1025"))
+    yield _program(put("k*to*1025"), alias="key-names/too-long")
     yield _program(
         *incidental(one for key in _UNUSUAL_KEYS[:8] for one in WRITERS["header part"](key, 10)),
         alias="key-names/multipart",

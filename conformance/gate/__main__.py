@@ -7,20 +7,24 @@ import os
 import sys
 import time
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 from rich.console import Console
 
+from conformance.configuration import account_sets
 from conformance.gate import checks, load, s3_tests
 from conformance.gate.baseline import Baseline, Load, Tests, read_baseline, to_toml
 from conformance.measurement import SELECTIONS_HELP
 from conformance.selection import Selection
+from loadtests.workload_file import load_workload
 from rucket_platform.command_line import ExitCode, number, positive_int, run_command
 from rucket_platform.errors import PlatformError, TargetError
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
+from rucket_platform.targets.users_file import read_users_file
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.options import add_options, check_options, options_of, read_subject
 from rucket_platform.verify.plan import Verification
@@ -118,11 +122,13 @@ class _Gate:
         given, planned = self._given, self.baseline.load
         assert planned is not None
         store = _arguments(given, *_STORE_OPTIONS, "bucket", "prefix")
-        run = load.run_load(planned, given.baseline.parent, store, self._progress)
+        measure = partial(load.run_load, planned, given.baseline.parent, store, self._progress)
         if not self._records:
-            return load.judged(planned, run)
-        self._update(load=load.recorded(planned, run))
-        return [load.own_result(run)]
+            return load.measured_and_judged(planned, measure)
+        if (own := load.own_result(run := measure())).status is not Status.PASSED:
+            return [own]
+        self._update(load=(recorded := load.recorded(planned, run)))
+        return [own, load.tolerance_result(recorded)]
 
     def _update(self, **parts: object) -> None:
         self.baseline = structs.replace(self.baseline, **parts)
@@ -146,7 +152,10 @@ def _record(given: argparse.Namespace) -> int:
     code = exit_code(run.results)
     # A check without a result would lose its expectations, and could then get worse unnoticed.
     if code is not ExitCode.PASSED or not gate.is_complete:
-        print(f"{path} was not written. Fix the problems above, or omit their checks or tests.")
+        print(
+            f"{path} was not written. Fix the problems above, or omit each check with --skip NAME "
+            "and each test with --skip-test ID."
+        )
         return code
     staging = path.with_name(f".{path.name}.{os.getpid()}")
     staging.write_text(to_toml(structs.replace(gate.baseline, product=run.product)), "utf-8")
@@ -165,7 +174,9 @@ def _with_selection(baseline: Baseline, given: argparse.Namespace) -> Baseline:
     names = {name: tuple(value) for name, value in chosen("only", "skip").items()}
     tests, planned = baseline.conformance, baseline.load
     if given.select:
-        tests = tests or Tests(single_account=given.users is None)
+        tests = tests or Tests()
+    if tests and given.users:
+        tests = structs.replace(tests, single_account=False)
     if selection := chosen("select", "match", "every"):
         if tests is None:
             raise TargetError("--match and --every need --conformance")
@@ -178,7 +189,7 @@ def _with_selection(baseline: Baseline, given: argparse.Namespace) -> Baseline:
         is_file, directory = Path(given.workload).is_file(), given.baseline.parent
         workload = os.path.relpath(given.workload, directory) if is_file else given.workload
         planned = structs.replace(planned or Load(workload=workload), workload=workload)
-    if settings := chosen("rate", "concurrency", "duration_s", "tolerance_percent"):
+    if settings := chosen("rate", "concurrency", "duration_s", "tolerance_percent", "allow_skips"):
         if planned is None:
             raise TargetError(f"--{next(iter(settings)).replace('_', '-')} needs --load")
         planned = structs.replace(planned, **settings)
@@ -197,9 +208,24 @@ def _check_options(given: argparse.Namespace, baseline: Baseline) -> None:
         )
     if baseline.conformance is not None and (given.bucket or given.max_rate):
         raise TargetError("s3-tests obeys neither --bucket nor --max-rate. Remove [conformance].")
-    planned = baseline.load
+    if baseline.conformance is not None:
+        _check_accounts(given, baseline.conformance)
+    if planned := baseline.load:
+        load_workload(load.workload_source(planned, given.baseline.parent), {})
     if planned and given.max_rate and (planned.rate is None or planned.rate > given.max_rate):
         raise TargetError("with --max-rate, the baseline's load needs a `rate` that is not higher")
+
+
+def _check_accounts(given: argparse.Namespace, tests: Tests) -> None:
+    if given.users is None:
+        if given.endpoint and not tests.single_account:
+            raise TargetError("the baseline's tests need six accounts. Pass them with --users.")
+    elif given.stack:
+        raise TargetError("--users needs --endpoint, because a stack declares its users")
+    elif tests.single_account:
+        raise TargetError("the baseline uses only one account. Record it again with --users.")
+    else:
+        account_sets(read_users_file(given.users))
 
 
 def _arguments(given: argparse.Namespace, *names: str) -> list[str]:
@@ -246,7 +272,13 @@ def _parser() -> argparse.ArgumentParser:
         "--tolerance-percent",
         metavar="N",
         type=number(0, 10_000),
-        help="how much worse a median or the throughput may get (default: 10)",
+        help="how much worse a median or the throughput may get (default: 10, or more after a "
+        "noisy recording)",
+    )
+    add(
+        "--allow-skips",
+        action=argparse.BooleanOptionalAction,
+        help="let a load pass although a slowdown could not be ruled out",
     )
     return parser
 

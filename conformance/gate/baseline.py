@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 type _Count = Annotated[int, msgspec.Meta(ge=1)]
+type _Percent = Annotated[float, msgspec.Meta(ge=0, le=10_000)]
 type _Name = Annotated[str, msgspec.Meta(pattern=r"\S")]
 
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
@@ -32,7 +33,10 @@ _COMMENTS = {
     "conformance.skip": "These tests do not run.",
     "conformance.known": "These tests may fail. All other tests must pass.",
     "load.tolerance_percent": "How much worse a median or the throughput may get.",
-    "load.settings": "The rest of this file was measured. A round without the operation has nan.",
+    "load.allow_skips": "Whether the gate passes although a slowdown could not be ruled out.",
+    "load.noise_percent": "The rest was measured. This is the default of `tolerance_percent`.",
+    "load.generator_ms": "The generator's time per request, which shows the speed of the machine.",
+    "load.settings": "In the tables of the rounds, a round without the operation has nan.",
 }
 
 
@@ -71,15 +75,25 @@ class Load(_Table, frozen=True):
 
     Attributes:
         workload: A profile, or the path of a workload file relative to the baseline.
+        noise_percent: The smallest tolerance that a run as noisy as the recorded run can meet.
+        generator_ms: The time per request that the generator ran or waited for a core.
     """
 
     workload: _Name
     rate: Annotated[float, msgspec.Meta(gt=0)] | None = None
     concurrency: _Count | None = None
     duration_s: _Count = 60
-    tolerance_percent: Annotated[float, msgspec.Meta(ge=0, le=10_000)] = TOLERANCE_PERCENT
+    tolerance_percent: _Percent | None = None
+    allow_skips: bool = False
+    noise_percent: _Percent = TOLERANCE_PERCENT
+    generator_ms: Annotated[float, msgspec.Meta(gt=0, le=1e9)] | None = None
     settings: dict[str, str] = {}
     rounds: dict[str, dict[str, list[float]]] = {}
+
+    @property
+    def tolerance(self) -> float:
+        """The percentage by which a median or the throughput may get worse."""
+        return self.noise_percent if self.tolerance_percent is None else self.tolerance_percent
 
     def __post_init__(self) -> None:
         values = (one for each in self.rounds.values() for row in each.values() for one in row)

@@ -13,6 +13,7 @@ from conformance.errors import SuiteError
 from conformance.expectations import grouped_by_cause
 from conformance.measurement import add_run_options, chosen_tests, measure
 from conformance.presentation import report_files
+from conformance.selection import listed_tests
 from conformance.suite import UPSTREAM, cached_suite, prepare_suite
 from rucket_platform.reports.content import Outcome
 from rucket_platform.verify.results import Area, Evidence, Result, Status
@@ -47,6 +48,11 @@ class SuiteRun:
         self._options = parser.parse_args(arguments)
         for name in ("select", "match", "every", "single_account", "stock_settings"):
             setattr(self._options, name, getattr(tests, name))
+        if unknown := set(tests.skip) - {one.node_id for one in listed_tests()}:
+            raise SuiteError(
+                f"no test has the ID {min(unknown)}. An ID looks like "
+                "s3tests/functional/test_s3.py::test_bucket_head."
+            )
         self._tests = [one for one in chosen_tests(self._options) if one.node_id not in tests.skip]
         if not self._tests:
             raise SuiteError("the baseline skips all tests that it selects. Remove [conformance].")

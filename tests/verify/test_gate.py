@@ -131,13 +131,32 @@ def test_an_outage_replaces_no_baseline(gate):
         (["record", "--conformance=D0"], "rucketctl conformance prepare"),
         (["record", "--conformance=D0", "--bucket=photos"], "obeys neither --bucket"),
         (["record", "--load=small", "--max-rate=10"], "needs a `rate`"),
+        (["record", "--load=smal"], "smal"),
+        (["record", "--conformance=D0", "--skip-test=test_bucket_head"], "no test has the ID"),
+        (["record", "--conformance=D0", "--users=users.toml"], "accounts are missing: alt"),
     ],
 )
 def test_a_mistake_stops_the_gate_before_it_runs(gate, capsys, arguments, message):
+    Path("users.toml").write_text('[[users]]\nname = "main"\naccess_key = "a"\nsecret_key = "b"')
+
     assert gate(*arguments) == 2
 
     assert message in capsys.readouterr().err
     assert not Path("dist/gate").exists()
+
+
+@pytest.mark.parametrize(
+    ("single_account", "arguments", "message"),
+    [("true", ["--users=users.toml"], "Record it again with --users"), ("false", [], "--users")],
+)
+def test_a_run_needs_the_accounts_of_its_recording(
+    gate, capsys, single_account, arguments, message
+):
+    Path("gate.toml").write_text(f"format = 1\n[conformance]\nsingle_account = {single_account}")
+
+    assert gate("run", *arguments) == 2
+
+    assert message in capsys.readouterr().err
 
 
 @pytest.mark.slow
@@ -148,7 +167,7 @@ def test_the_installed_command_records_and_judges_a_load(target):
         return {one["name"]: one for one in json.loads(outputs()["results.json"])["checks"]}
 
     Path("reads.toml").write_text('objects = 5\n[sizes]\n"1KiB" = 1\n[mix]\nget = 1\n')
-    load = ("--load=reads.toml", "--rate=10", "--duration-s=4")
+    load = ("--load=reads.toml", "--rate=10", "--duration-s=4", "--allow-skips")
 
     recorded = rucketctl("record", "--only=Access", *load)["Measured load"]
 
@@ -157,5 +176,5 @@ def test_the_installed_command_records_and_judges_a_load(target):
     else:
         assert tomllib.loads(Path("gate.toml").read_text())["load"]["rounds"]["GetObject"]
         # Three rounds prove nothing.
-        assert "not checked" in {one["status"] for one in rucketctl("run").values()}
+        assert rucketctl("run")["GetObject p50_ms"]["status"] == "not applicable"
         assert "load.html" in outputs()

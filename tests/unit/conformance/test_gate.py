@@ -3,9 +3,11 @@
 import math
 import random
 import tomllib
+from collections import Counter
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from conformance.errors import ResultsError, SuiteError
 from conformance.expectations import KnownFailures
@@ -14,9 +16,11 @@ from conformance.gate.baseline import Baseline, Checks, Load, read_baseline, to_
 from conformance.results import Result as SuiteResult
 from conformance.results import Run
 from conformance.selection import Selection
+from loadtests.errors import LoadTestError
+from loadtests.recording import Histogram, Operation, Recording, WorkerLoad
 from loadtests.spread import Spread
 from loadtests.verdict import Judgment
-from rucket_platform.reports.content import Outcome
+from rucket_platform.reports.content import Case, Outcome
 from rucket_platform.verify.results import Area, Difference, Evidence, Result, Status, exit_code
 
 SETTINGS = {"load": "50 operations per second"}
@@ -123,13 +127,19 @@ def test_a_suite_in_which_nothing_passes_is_no_baseline():
 
 @pytest.fixture
 def measured(monkeypatch):
-    """Returns a faultless load with the given medians of its writes."""
-    monkeypatch.setattr(load, "judge", lambda _: Judgment("No errors.", ()))
+    """Returns a load with the given medians, whose generator has run for one second."""
+    monkeypatch.setattr(load, "judge", lambda outcome: Judgment("Done.", outcome.cases))
     monkeypatch.setattr(load, "generator_bottleneck", lambda _: "")
 
-    def run(writes, settings=SETTINGS):
-        rounds = {"GetObject": {"p50_ms": [2.0] * 20}, "PutObject": {"p50_ms": writes}}
-        outcome = SimpleNamespace(spread=lambda: Spread(settings, rounds), duration_s=20)
+    def run(writes, settings=SETTINGS, *, read_ms=2.0, waiting_s=0.0, cases=()):
+        rounds = {"GetObject": {"p50_ms": [read_ms] * len(writes)}, "PutObject": {"p50_ms": writes}}
+        outcome = SimpleNamespace(
+            spread=lambda: Spread(settings, rounds),
+            duration_s=20,
+            cases=cases,
+            recording=Recording(workers=[WorkerLoad(20, 1, waiting_s)]),
+            operations=lambda: {"GetObject": Operation(Histogram(Counter({1: 1000})))},
+        )
         return load.LoadRun(outcome, b"")
 
     return run
@@ -160,3 +170,77 @@ def test_a_changed_workload_is_not_judged(measured):
 
     assert exit_code(results) == 2
     assert "load is 16 users, but was 50" in results[-1].evidence.text
+
+
+@pytest.mark.parametrize(
+    ("read_factor", "write_factor", "waiting_s", "code"),
+    [
+        (1.7, 1.7, 0, 1),
+        (1.7, 1.7, 0.5, 2),
+        (1, 1.8, 0.5, 2),
+        (1, 30, 0, 1),
+        (3, 90, 3, 1),
+        (30, 30, 3, 1),
+    ],
+)
+def test_a_slowdown_fails_unless_a_busy_machine_can_explain_it(
+    measured, read_factor, write_factor, waiting_s, code
+):
+    recorded = load.recorded(Load(workload="small"), measured([5.0] * 20))
+    run = measured([5.0 * write_factor] * 20, read_ms=2.0 * read_factor, waiting_s=waiting_s)
+
+    results = load.judged(recorded, run)
+
+    assert exit_code(results) == code
+    assert ("This machine may be the cause" in results[-1].evidence.text) is (code == 2)
+    assert exit_code(load.judged(replace(recorded, allow_skips=True), run)) == code % 2
+
+
+def noisy_rounds(generator, factor=1):
+    return [5 * factor * generator.lognormvariate(0, 0.3) for _ in range(29)]
+
+
+def test_the_tolerance_follows_the_noise_of_the_recording(measured):
+    generator, codes = random.Random(1), Counter()
+    for _ in range(40):
+        recorded = load.recorded(Load(workload="small"), measured(noisy_rounds(generator)))
+        codes[exit_code(load.judged(recorded, measured(noisy_rounds(generator))))] += 1
+
+        assert exit_code(load.judged(recorded, measured(noisy_rounds(generator, 3)))) == 1
+        assert load.tolerance_result(recorded).status is Status.WARNING
+
+    assert codes[0] >= 38
+    assert not codes[1]
+
+
+def test_a_chosen_tolerance_stays_even_if_the_recording_is_noisier(measured):
+    planned = Load(workload="small", tolerance_percent=5)
+
+    recorded = load.recorded(planned, measured(noisy_rounds(random.Random(1))))
+
+    assert recorded.tolerance == 5
+    assert "too noisy to meet" in load.tolerance_result(recorded).evidence.text
+
+
+def test_a_load_that_no_later_run_could_pass_is_no_baseline(measured):
+    with pytest.raises(LoadTestError, match="too few rounds have measured PutObject p50_ms"):
+        load.recorded(Load(workload="small"), measured([5.0] * 3 + [None] * 17))
+
+
+@pytest.mark.parametrize(("writes_ms", "code"), [([5.0], 0), ([9.0, 5.0], 0), ([9.0, 9.0], 1)])
+def test_a_slowdown_counts_only_if_a_second_measurement_confirms_it(measured, writes_ms, code):
+    recorded = load.recorded(Load(workload="small"), measured([5.0] * 20))
+    runs = [measured([one] * 20) for one in reversed(writes_ms)]
+
+    results = load.measured_and_judged(recorded, runs.pop)
+
+    assert (exit_code(results), runs) == (code, [])
+    assert (results[-1].status is Status.WARNING) is (len(writes_ms) == 2)
+
+
+def test_a_load_with_wrong_data_gets_no_second_chance(measured):
+    recorded = load.recorded(Load(workload="small"), measured([5.0] * 20))
+    wrong = Case("load", "no wrong data", Outcome.FAILED, 0, "corrupt body", "corrupt body")
+    runs = [measured([5.0] * 20), measured([5.0] * 20, cases=(wrong,))]
+
+    assert exit_code(load.measured_and_judged(recorded, runs.pop)) == 1

@@ -9,12 +9,14 @@ monkey.patch_all()
 # Pass Ctrl-C on to the run without printing a traceback for the interrupted greenlet.
 get_hub().NOT_ERROR += (KeyboardInterrupt,)
 
+from rucket_platform.tools.startup import trim_process
+
+trim_process()
+
 # The worker must be the first to import Locust, because it hides the warnings of that import.
 from loadtests.worker import run_tunneled_worker, run_worker  # isort: skip
 
 import argparse
-import atexit
-import gc
 import shlex
 import sys
 from contextlib import ExitStack, contextmanager
@@ -74,7 +76,6 @@ if TYPE_CHECKING:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Return 0 if all checks passed, 1 if a check failed, or 2 if requested work did not run."""
-    atexit.register(gc.freeze)  # The collection at exit would free nothing that matters.
     return run_command(_parser(), arguments)
 
 

@@ -7,13 +7,22 @@ module. The master starts local workers as `python -m loadtests.worker`.
 from __future__ import annotations
 
 import gc
+import sys
 import warnings
 
 # Locust overrides the warning filters, and then warns about its own use of its dependencies.
 with warnings.catch_warnings(record=True):
     gc.disable()  # The collections during this import, and after it, would free nothing.
+    # Locust's web interface and HTTP clients are unused, and take half of its import time.
+    _UNUSED = ("locust.web", "locust.clients", "locust.contrib", "requests", "geventhttpclient")
+    sys.set_lazy_imports_filter(
+        lambda importer, name, _: (importer or "").startswith("locust") and name.startswith(_UNUSED)
+    )
+    sys.set_lazy_imports("all")
     from locust import User, runners, task
 
+    sys.set_lazy_imports("normal")
+    sys.set_lazy_imports_filter(None)
     gc.freeze()
     gc.enable()
 
@@ -21,7 +30,6 @@ import itertools
 import logging
 import resource
 import socket
-import sys
 import traceback
 from contextlib import suppress
 from typing import Any, ClassVar

@@ -8,12 +8,16 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket_platform.clients.boto_session import shared_session
-from rucket_platform.clients.bucket_settings import application_order, read_setting, write_setting
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.emptying import delete_current_objects, empty_bucket
 from rucket_platform.clients.listings import IncompleteListingError, pages_of
 from rucket_platform.clients.retries import Retries
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
+lazy from rucket_platform.clients.bucket_settings import (
+    application_order,
+    read_setting,
+    write_setting,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

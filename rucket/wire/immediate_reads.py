@@ -19,7 +19,8 @@ successful responses. In any other case it declines, and the application starts 
 
 A cached response is sent if the requester, the index rows and the condition values are those that
 produced it (`rucket.wire.s3.isolated_reads`). A response is cached only if its rows were already in
-memory, so a scan of a large bucket does not evict the frequently read objects.
+memory, so a scan of a large bucket does not evict the frequently read objects. A body in a blob
+is read again for each request (`rucket.wire.s3.resident_blobs`).
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from typing import TYPE_CHECKING, Final
 from weakref import ref
 
 import msgspec
+from msgspec.structs import replace
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.asgi import Fallback
@@ -49,9 +51,9 @@ from rucket.wire.s3.isolated_reads import (
     NEUTRAL_HEADERS,
     SELECTING_HEADERS,
     IsolatedReads,
-    NotIsolatedError,
     PlainRead,
 )
+from rucket.wire.s3.isolation_errors import NotIsolatedError
 from rucket.wire.s3.protocol.request_observer import RequestReport
 from rucket.wire.s3.read_batches import ReadBatches
 from rucket.wire.s3.request_ids import request_ids
@@ -66,6 +68,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.ports.asgi import HeaderPairs, Peer, WaitingRead
+    from rucket.ports.disk import Buffer
     from rucket.ports.index import OffloadingReader, RecordingReader, Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.limits.rate_limiter import RateLimiter
@@ -90,7 +93,6 @@ _PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=Get
 """The SDKs for Go and JavaScript name the operation in the query."""
 
 _RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
-_BODY_BYTES_MAX: Final = 64 * 1024
 
 _logger = logging.getLogger(__name__)
 
@@ -298,6 +300,11 @@ class ImmediateReads:
                 if self._is_index_cold():
                     return Fallback.COLD_PAGE
                 entry = self._run_operation(key, read, raw_query)
+            body: Buffer | None = b""
+            if entry.blob_range is not None:
+                body = self._isolated.blobs.read_again(entry.blob_range)
+            if body is None:
+                return Fallback.BLOB
             limiter = self._limiter
             if (
                 limiter.epoch_mark[0] != limiter.checked_mark
@@ -310,7 +317,8 @@ class ImmediateReads:
         except Exception as error:  # noqa: BLE001 - the application repeats the request
             return self._fall_back(error)
         request_id = next(self._request_ids)
-        write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
+        parts = entry.status_line, date_line, entry.head, request_id.encode(), entry.tail, body
+        write(b"".join(parts))
         if ticket is None:
             self._queue.count_immediate(requester.share_name, request.started_s)
         else:
@@ -461,10 +469,8 @@ class ImmediateReads:
             route = find_route(read.method, read.target, read.query, {})  # The headers are neutral.
             self._routes[read.method, raw_query] = route
         result = self._isolated.run(route, read)
-        response, body = result.response, result.response.body
-        if not isinstance(body, bytes) or len(body) > _BODY_BYTES_MAX:
-            raise NotIsolatedError(Fallback.BLOB)
-        status_line, head, tail = self._renderer.render(response, body)
+        response, body, blob_range = result.response, result.body, result.blob_range
+        status_line, head, tail = self._renderer.render(response, len(body))
         entry = CachedResponse(
             ref(read.requester),
             result.rows,
@@ -474,12 +480,13 @@ class ImmediateReads:
             response.status,
             status_line,
             head,
-            tail,
+            tail + body,
             response.headers,
             len(body),
         )
         if not self._index.has_loaded_rows:
-            self._cache.put(key, entry)
+            cached = replace(entry, tail=tail, blob_range=blob_range) if blob_range else entry
+            self._cache.put(key, cached)
         self._backoff_count = 0
         return entry
 

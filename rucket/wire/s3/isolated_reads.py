@@ -6,8 +6,8 @@ inputs differ:
 - The request contains the requester, the target and `SELECTING_HEADERS`, but no time, client
   address or other header. A policy condition gets its value from the real request, and the value is
   recorded.
-- The context contains the settings and an index that records its reads. Any use of another port,
-  such as the clock, the blobs or the encryption keys, raises `NotIsolatedError`.
+- The context contains the settings, and an index and blobs that record their reads. Any use of
+  another port, such as the clock or the encryption keys, raises `NotIsolatedError`.
 
 If an operation starts to use another port, it therefore becomes uncacheable instead of stale. The
 request has no such guard. Its time is 0, and its scheme, client address, region and similar fields
@@ -24,9 +24,11 @@ from rucket.ports.asgi import Fallback
 from rucket.service.geo.requests.placement import is_read_here_first
 from rucket.service.geo.serving.gate import gate_of
 from rucket.state.rows import find_bucket
+from rucket.wire.s3.isolation_errors import NotIsolatedError
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request
 from rucket.wire.s3.protocol.request_conditions import RequestConditions
+from rucket.wire.s3.resident_blobs import BODY_BYTES_MAX, BlobRange, ResidentBlobs
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterable, Mapping, Sequence
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     from rucket.policy.policy_conditions import ConditionContext
     from rucket.policy.requester import Requester
     from rucket.ports.asgi import Peer
+    from rucket.ports.disk import Buffer
     from rucket.ports.index import ReadSet, RecordingReader
     from rucket.service.context import ServiceContext
     from rucket.wire.http.request_target import QueryParameters, RequestTarget
@@ -59,13 +62,6 @@ NEUTRAL_HEADERS: Final = frozenset(
 
 Some SDKs describe the empty body of a GET. A request that has a body is never a plain read.
 """
-
-
-class NotIsolatedError(Exception):
-    """The operation needs an input that cannot be recorded, or has to wait."""
-
-    def __init__(self, fallback: Fallback = Fallback.UNTRACKED) -> None:
-        self.fallback = fallback
 
 
 class PlainRead(msgspec.Struct, frozen=True):
@@ -96,9 +92,12 @@ class IsolatedResult(msgspec.Struct, frozen=True):
 
     Attributes:
         conditions: the values that the policies have tested.
+        blob_range: where the body was read, unless it came from a row.
     """
 
     response: S3Response
+    body: Buffer
+    blob_range: BlobRange | None
     rows: ReadSet
     conditions: Mapping[ConditionRead, Sequence[str] | None]
 
@@ -111,7 +110,8 @@ class IsolatedReads:
         self._region = context.settings.region
         self._gate = gate_of(context)
         self._has_peer_regions = bool(context.peer_regions)
-        self._context = cast("ServiceContext", _IsolatedContext(context, index))
+        self.blobs = ResidentBlobs(context.blobs)
+        self._context = cast("ServiceContext", _IsolatedContext(context, index, self.blobs))
         self._read: PlainRead | None = None
         self._visible: S3Request | None = None
         self._conditions: dict[ConditionRead, Sequence[str] | None] = {}
@@ -160,10 +160,18 @@ class IsolatedReads:
             raise NotIsolatedError
         finally:
             self._read = self._visible = None
+            blob_reads, self.blobs.reads = self.blobs.reads, []
+        body, blob_range = response.body, None
+        if not isinstance(body, bytes | bytearray | memoryview) or len(body) > BODY_BYTES_MAX:
+            raise NotIsolatedError(Fallback.BLOB)
+        if blob_reads:
+            blob_range, data = blob_reads[0]
+            if data is not body:  # The operation has decompressed it, for example.
+                raise NotIsolatedError(Fallback.BLOB)
         rows = index.read_set()
         if not index.is_unchanged(rows):
             raise NotIsolatedError(Fallback.CHANGED)
-        return IsolatedResult(response, rows, self._conditions)
+        return IsolatedResult(response, body, blob_range, rows, self._conditions)
 
     def has_same_conditions(
         self, read: PlainRead, recorded: Iterable[tuple[ConditionRead, Sequence[str] | None]]
@@ -206,7 +214,7 @@ def _values(request: S3Request, condition: ConditionRead) -> Sequence[str] | Non
 
 
 class _Unavailable:
-    """A port for reading or decrypting an object's data. It may be passed on, but not used."""
+    """A port for streaming or decrypting an object's data. It may be passed on, but not used."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise NotIsolatedError(Fallback.BLOB)
@@ -215,11 +223,14 @@ class _Unavailable:
 class _IsolatedContext:
     """Takes the place of the `ServiceContext`."""
 
-    def __init__(self, context: ServiceContext, index: RecordingReader) -> None:
+    def __init__(
+        self, context: ServiceContext, index: RecordingReader, blobs: ResidentBlobs
+    ) -> None:
         self.index = index
+        self.blobs = blobs
         self.settings = context.settings
         self.readers = context.readers
-        self.blobs = self.blob_streams = self.encryption = self.tasks = _Unavailable()
+        self.blob_streams = self.encryption = self.tasks = _Unavailable()
         self.upload_memory = _Unavailable()
 
     def __getattr__(self, name: str) -> NoReturn:

@@ -16,12 +16,13 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSet
     from rucket.wire.http.request_target import RequestTarget
     from rucket.wire.s3.isolated_reads import ConditionRead
+    from rucket.wire.s3.resident_blobs import BlobRange
 
 SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 _ENTRY_OVERHEAD_BYTES: Final = 1536
 _ITEM_OVERHEAD_BYTES: Final = 200
-"""Python's memory overhead for each header, row or condition of an entry."""
+"""Python's memory overhead for each header, row, condition or blob range of an entry."""
 
 type CacheKey = tuple[str | bytes | None, ...]
 
@@ -35,6 +36,7 @@ class CachedResponse(msgspec.Struct, frozen=True):
         status_line, head, tail: the bytes before the date header, between the date header and the
             request ID, and after the request ID.
         headers, body_size_bytes: the values for the logs.
+        blob_range: the body, if `tail` does not include it.
     """
 
     requester: ReferenceType[Requester]
@@ -48,6 +50,7 @@ class CachedResponse(msgspec.Struct, frozen=True):
     tail: bytes
     headers: Sequence[tuple[str, str]]
     body_size_bytes: int
+    blob_range: BlobRange | None = None
 
 
 class ResponseCache:
@@ -91,6 +94,7 @@ def _size_bytes(key: CacheKey, entry: CachedResponse) -> int:
         len(condition.key) + sum(map(len, values or ())) for condition, values in entry.conditions
     )
     item_count = len(entry.headers) + len(entry.rows) + len(entry.conditions)
+    item_count += entry.blob_range is not None
     return (
         _ENTRY_OVERHEAD_BYTES
         + item_count * _ITEM_OVERHEAD_BYTES

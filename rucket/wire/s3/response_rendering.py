@@ -30,8 +30,8 @@ class ResponseRenderer:
         self._region = region.encode()
         self._frame = lru_cache(_CACHED_FRAMES_MAX)(self._render_frame)
 
-    def render(self, response: S3Response, body: bytes) -> tuple[bytes, bytes, bytes]:
-        """Returns the bytes before the date, between the date and the request ID, and after the ID.
+    def render(self, response: S3Response, size_bytes: int) -> tuple[bytes, bytes, bytes]:
+        """Returns the bytes before the date, before the request ID, and before the body.
 
         Raises:
             ValueError: a header contains a line break.
@@ -40,23 +40,23 @@ class ResponseRenderer:
         if not lines.isascii() or not lines.count("\r") == lines.count("\n") == len(
             response.headers
         ):
-            return self._render_fully(response, body)
+            return self._render_fully(response, size_bytes)
         status_line, common, needs_length = self._frame(response.status)
         if needs_length and "\ncontent-length: " not in lines:
-            tail = b"%s\r\ncontent-length: %d\r\n\r\n%s" % (common, len(body), body)
+            tail = b"%s\r\ncontent-length: %d\r\n\r\n" % (common, size_bytes)
         else:
-            tail = b"%s\r\n\r\n%s" % (common, body)
+            tail = common + b"\r\n\r\n"
         return status_line, lines.encode() + _REQUEST_ID_LINE, tail
 
     def _render_frame(self, status: int) -> tuple[bytes, bytes, bool]:
-        status_line, _, tail = self._render_fully(S3Response(status, []), b"")
+        status_line, _, tail = self._render_fully(S3Response(status, []), 0)
         common, length, _ = tail.removesuffix(b"\r\n\r\n").partition(b"\r\ncontent-length: ")
         return status_line, common, bool(length)
 
-    def _render_fully(self, response: S3Response, body: bytes) -> tuple[bytes, bytes, bytes]:
+    def _render_fully(self, response: S3Response, size_bytes: int) -> tuple[bytes, bytes, bytes]:
         headers = encode_response_headers(response, "", self._host_id, self._region)
-        add_content_length(headers, response.status, len(body))
+        add_content_length(headers, response.status, size_bytes)
         head = self._render_head(response.status, headers, b"")
         date_at = head.index(b"\n") + 1
         request_id_at = head.rindex(_REQUEST_ID_LINE) + len(_REQUEST_ID_LINE)
-        return head[:date_at], head[date_at:request_id_at], head[request_id_at:] + body
+        return head[:date_at], head[date_at:request_id_at], head[request_id_at:]

@@ -177,7 +177,7 @@ class History:
         return iam.find_iam_user(context, find_requester(context, "alice").account_id, "worker")
 
     async def put_object(self):
-        body = self.random.randbytes(self.random.choice((0, 10, 10, 1000, 1000, 9000)))
+        body = self.random.randbytes(self.random.choice((0, 10, 1000, 9000, 9000, 70_000)))
         await self.twins.write("PUT", self.path(), body, self.random.choice(OBJECT_HEADERS))
 
     async def delete_object(self):

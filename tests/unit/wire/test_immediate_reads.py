@@ -5,6 +5,7 @@ import base64
 import hashlib
 import hmac
 import json
+import random
 import tracemalloc
 import zlib
 from dataclasses import replace
@@ -13,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from rucket.model.errors import CorruptionError
 from rucket.net.http.response_head import render_response_head
 from rucket.ports.index import Table, UntrackedReadError
 from rucket.state.rows import find_bucket, object_row_key
@@ -21,9 +23,10 @@ from rucket.wire.app import make_app
 from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.request_audit import RequestAudit
+from rucket.wire.s3.resident_blobs import BODY_BYTES_MAX
 from rucket.wire.s3.response_cache import ResponseCache
 from rucket.wire.s3.response_rendering import ResponseRenderer
-from tests.unit.fakes import ALICE, SETTINGS
+from tests.unit.fakes import ALICE, SETTINGS, FakeBlobReader
 from tests.unit.net.http.serving import LIMITS
 from tests.unit.wire.twin_gateways import Read, Twins
 
@@ -72,11 +75,61 @@ async def test_the_third_read_is_cached_until_the_object_changes(method):
 async def test_an_object_read_reports_why_it_left_the_fast_path(read, reasons):
     async with Twins() as twins:
         await _fill(twins)
-        await twins.write("PUT", "/bucket/large", bytes(9000))
+        await twins.write("PUT", "/bucket/large", bytes(BODY_BYTES_MAX + 1))
 
         for reason in reasons:
             await twins.read(read)
             assert twins.caching.fallback == reason
+
+
+@pytest.mark.parametrize(
+    ("size_bytes", "headers"),
+    [(9000, {}), (BODY_BYTES_MAX, {}), (10 * BODY_BYTES_MAX, {"range": "bytes=70000-79999"})],
+)
+async def test_a_small_body_in_a_blob_is_cached_until_the_object_changes(size_bytes, headers):
+    read = replace(READ, headers=headers)
+    async with Twins() as twins:
+        await _fill(twins)
+        for seed in range(2):
+            await twins.write("PUT", READ.target, random.Random(seed).randbytes(size_bytes))
+
+            assert await _ways(twins, read, read, read) == ["operation", "operation", "cache"]
+
+
+def _fail_checksum(*_):
+    raise CorruptionError("blob", "checksum mismatch")
+
+
+@pytest.mark.parametrize("fault", ["evicted", "damaged", "truncated", "missing"])
+async def test_a_cached_response_reads_its_blob_again(fault, monkeypatch):
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.write("PUT", READ.target, bytes(9000))
+        await twins.cache(READ)
+        blobs = twins.context.blobs.blobs
+        if fault == "evicted":
+            monkeypatch.setattr(FakeBlobReader, "read_cached", lambda *_: None)
+        elif fault == "damaged":
+            monkeypatch.setattr(FakeBlobReader, "read_cached", _fail_checksum)
+        elif fault == "truncated":
+            blobs.update(dict.fromkeys(blobs, bytes(8999)))
+        else:
+            blobs.clear()
+
+        status = await twins.read(READ)
+
+        assert twins.caching.served_by == "application"
+        assert (status == 200) == (fault == "evicted")
+
+
+async def test_a_compressed_blob_is_left_to_the_application():
+    settings = replace(SETTINGS, compression=replace(SETTINGS.compression, enabled=True))
+    async with Twins(settings) as twins:
+        await _fill(twins)
+        await twins.write("PUT", READ.target, b"text " * 8000, {"content-type": "text/plain"})
+        assert 0 < sum(map(len, twins.context.blobs.blobs.values())) < 1000
+
+        assert set(await _ways(twins, *[READ] * 5)) == {"application"}
 
 
 async def test_the_application_sees_every_read_during_a_clock_jump():
@@ -245,7 +298,7 @@ async def test_reads_of_large_objects_are_rarely_attempted():
     large = Read("/bucket/large")
     async with Twins() as twins:
         await _fill(twins)
-        await twins.write("PUT", large.target, bytes(9000))
+        await twins.write("PUT", large.target, bytes(BODY_BYTES_MAX + 1))
         await twins.cache(READ)
         before = twins.caching.run_count
 
@@ -343,4 +396,4 @@ def test_a_line_break_in_a_header_is_never_rendered(value):
     renderer = ResponseRenderer(render_response_head, "host", "region")
 
     with pytest.raises(ValueError, match="line break"):
-        renderer.render(S3Response(200, [("name", value)]), b"")
+        renderer.render(S3Response(200, [("name", value)]), 0)

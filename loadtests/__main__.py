@@ -19,7 +19,7 @@ from loadtests.worker import run_tunneled_worker, run_worker  # isort: skip
 import argparse
 import shlex
 import sys
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -51,23 +51,22 @@ from loadtests.presentation import (
     skipped_report_files,
     table_text,
 )
+from loadtests.sizing.command import add_plan_options, add_size_options
+from loadtests.targets import load_target
 from loadtests.tunnel import LOOPBACK
 from loadtests.verdict import judge
-from rucket_platform.clients.pacing import Pacer
 from rucket_platform.command_line import ExitCode, number, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.targets.aws_configuration import AwsConfiguration
-from rucket_platform.targets.selection import selected_target
 from rucket_platform.targets.users_file import read_users_file
 from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
 lazy from loadtests.calibration import TOLERANCE_PERCENT, Calibration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
-    from loadtests.execution import LoadTest
     from loadtests.outcome import Outcome
     from loadtests.verdict import Judgment
     from loadtests.worker_processes import Placement
@@ -86,7 +85,7 @@ def _run(options: argparse.Namespace) -> int:
     leftovers: list[str] = []
     with ExitStack() as stack:
         manifest = stack.enter_context(new_manifest(options.keep)) if options.keep else None
-        target = stack.enter_context(_target(options, test, progress))
+        target = stack.enter_context(load_target(options, test, progress))
         _announce_master(test.placement, progress)
         try:
             outcome = stack.enter_context(
@@ -135,39 +134,6 @@ def _report(outcome: Outcome, folder: Path, target: Target, progress: Progress) 
     return exit_code
 
 
-@contextmanager
-def _target(options: argparse.Namespace, test: LoadTest, progress: Progress) -> Iterator[Target]:
-    """Select the target. Unlike the other harnesses, this one accepts several endpoints."""
-    urls = [None] if options.endpoint is None else map(str.strip, options.endpoint.split(","))
-    bucket, prefix = test.workload.bucket or None, test.workload.prefix
-    pacer = Pacer(test.rate_max) if test.rate_max else None
-    with ExitStack() as stack:
-        targets = []
-        for url in urls:
-            single = argparse.Namespace(**vars(options) | {"endpoint": url})
-            settings = {"logging": {"log_requests": False}}
-            selected = selected_target(
-                single,
-                progress,
-                settings=settings,
-                bucket=bucket,
-                prefix=prefix,
-                pacer=pacer,
-                program=vars(options).get("program"),
-            )
-            targets.append(stack.enter_context(selected))
-        endpoints = dict.fromkeys(url for target in targets for url in target.endpoints)
-        authority = next((target.authority for target in targets if target.authority), None)
-        # A store that accepts paths on only some endpoints still needs virtual hosts on the others.
-        is_virtual = any(target.addressing_style == "virtual" for target in targets)
-        yield replace(
-            targets[0],
-            endpoints=tuple(endpoints),
-            authority=authority,
-            addressing_style="virtual" if is_virtual else "path",
-        )
-
-
 def _announce_master(placement: Placement, progress: Progress) -> None:
     host, port = placement.listen
     if placement.expected:
@@ -202,7 +168,7 @@ def _alternate(options: argparse.Namespace) -> int:
     with ExitStack() as stack:
         runs = []
         for store, test in zip(stores, tests, strict=True):
-            target = stack.enter_context(_target(store, test, progress))
+            target = stack.enter_context(load_target(store, test, progress))
             target = replace(target, name=str(store.program or target.name))
             runs.append(stack.enter_context(prepared_run(test, target, progress, leftovers.append)))
         first, second = alternate(runs, options.rounds, progress)
@@ -268,6 +234,9 @@ def _parser() -> argparse.ArgumentParser:
     alternating = commands.add_parser("alternate", help="compare two stores in alternating rounds")
     alternating.set_defaults(run=_alternate)
     add_alternate_options(alternating)
+
+    add_size_options(commands.add_parser("size", help="calculate the nodes that a workload needs"))
+    add_plan_options(commands.add_parser("plan", help="repeat that calculation for other goals"))
 
     worker = commands.add_parser("worker", help="generate load for a run with --expect-workers")
     worker.set_defaults(run=_work)

@@ -24,6 +24,7 @@ from rucket_platform.targets.selection import SERVER_OPTIONS, add_access_options
 
 MASTER_PORT = 5557
 _USERS, _USERS_AT_FIXED_RATE = 16, 128
+_USERS_TEXT = f"{_USERS}, or {_USERS_AT_FIXED_RATE} per worker at a fixed rate"
 _ROUNDS_MIN = 10
 _POSITIVE = number(0.001, 10_000_000)
 
@@ -106,7 +107,7 @@ def add_alternate_options(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(
         latency_ms=None, shape=ShapeName.STEADY, keep=None, expect_workers=0, listen=None
     )
-    _add_load_options(parser)
+    add_load_options(parser)
     kinds = "an endpoint, a stack, or the path of a `rucket` program for a temporary server"
     parser.add_argument("first", help=f"the baseline: {kinds}")
     parser.add_argument("second", help="the store that is compared with the baseline")
@@ -185,7 +186,7 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="exit with 0 instead of 2 if the server does not support the workload",
     )
-    add = _add_load_options(parser).add_argument
+    add = add_load_options(parser).add_argument
     add(
         "--expect-workers",
         metavar="N",
@@ -203,7 +204,9 @@ def _add_shared_options(parser: argparse.ArgumentParser) -> None:
     parser.epilog = "The load spreads over all addresses of a name, and over --endpoint URL,URL."
 
 
-def _add_load_options(parser: argparse.ArgumentParser) -> argparse._ArgumentGroup:
+def add_load_options(
+    parser: argparse.ArgumentParser, default_users: str = _USERS_TEXT
+) -> argparse._ArgumentGroup:
     """Add the options that describe the load, and return the group of the load generators."""
     parser.add_argument(
         "profile", metavar="PROFILE|FILE", help=f"a workload file, or one of {', '.join(PROFILES)}"
@@ -212,8 +215,7 @@ def _add_load_options(parser: argparse.ArgumentParser) -> argparse._ArgumentGrou
         "--concurrency",
         metavar="N",
         type=positive_int,
-        help=f"number of users, each with one request at a time (default: {_USERS}, or "
-        f"{_USERS_AT_FIXED_RATE} per worker at a fixed rate)",
+        help=f"number of users, each with one request at a time (default: {default_users})",
     )
 
     add = parser.add_argument_group("workload", "these override the profile or file").add_argument

@@ -1,0 +1,1 @@
+"""Tests of `rucketctl load size` and `rucketctl load plan`."""

@@ -49,7 +49,7 @@ def read_warp_log(log: Path) -> list[WarpRequest]:
         LoadTestError: An operation failed, or the log is empty.
     """
     with zstd.open(f"{log}.csv.zst", "rt", encoding="utf-8") as lines:
-        rows = [row for row in csv.DictReader(lines, delimiter="\t") if row["op"]]
+        rows = [row for row in csv.DictReader(lines, delimiter="\t") if row["end"]]
     if not rows:
         raise LoadTestError("warp recorded no requests")
     if failed := [row for row in rows if row["error"]]:

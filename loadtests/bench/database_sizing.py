@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from loadtests.bench.clients.http_load import Request
-from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD
 from loadtests.bench.clients.store import Store, body_of
 from loadtests.bench.program import Benchmark, log
 from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
 from loadtests.bench.servers.rucket import FOLLOWER, Settings
 from loadtests.bench.units import number_between
+from loadtests.generator.signing import UNSIGNED_PAYLOAD
 from rucket_platform.reports.content import Cell, Table
 
 IDLE = "Idle, per second"
@@ -102,7 +102,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
 
 
 def _requests(store: Store, method: str, kind: str, numbers: range) -> list[Request]:
-    signer, requests = store.signer(), []
+    signer, requests = store.endpoint.signer(), []
     for number in numbers:
         path = store.path(hashlib.sha256(f"{kind} {number}".encode()).hexdigest()[:_KEY_LENGTH])
         if method == "PUT":

@@ -11,16 +11,15 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from loadtests.bench.program import GATE_FAILED, Benchmark, log
+from loadtests.bench.program import BASELINE, GATE_FAILED, Benchmark, log
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.reporting.throughput import BASELINE
 from loadtests.bench.servers.on_disks import RucketOnDisks
 from loadtests.bench.units import KIB
 from rucket_platform.reports.content import Verdict
 
 DISK_COUNT = 8
 WAKEUPS_PER_S_MAX = 650
-_PREFIX = "light"
+_KEY = "light"
 _VARIABLES = {"RUCKET__SERVER__WORKERS": "1"}
 """The number of gateways, and thus of wake-ups, would otherwise depend on the number of cores."""
 
@@ -43,7 +42,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
                 disk.mkdir(parents=True)
             server = RucketOnDisks(folder, [disks], (), _VARIABLES, name=name, program=program)
             stack.enter_context(server)
-            server.store.seed(_PREFIX, 1, KIB)
+            server.store.s3().put_object(Bucket=server.store.bucket, Key=_KEY, Body=bytes(KIB))
             servers.append(server)
         log(f"reading for {options.settle + options.seconds} s")
         _read(servers, options.settle)
@@ -75,7 +74,7 @@ def _read(servers: Sequence[RucketOnDisks], seconds: int) -> float:
     started_s = time.monotonic()
     for second in range(1, seconds + 1):
         for server in servers:
-            server.store.read_back(_PREFIX, [0], KIB)
+            server.store.s3().get_object(Bucket=server.store.bucket, Key=_KEY)["Body"].read()
         time.sleep(max(0.0, started_s + second - time.monotonic()))
     return time.monotonic() - started_s
 

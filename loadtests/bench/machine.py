@@ -4,6 +4,7 @@ import ctypes
 import math
 import os
 import platform
+import re
 import subprocess
 import time
 from collections.abc import Mapping
@@ -18,6 +19,7 @@ UNKNOWN = "unknown"
 DIRTY = "-dirty"
 PACKAGE = Path(__file__).parent
 PR_SET_CHILD_SUBREAPER = 36
+_SUBCOMMAND = ("baseline", "weed")
 
 
 class OtherProcesses:
@@ -79,7 +81,10 @@ def commit(folder: Path = PACKAGE) -> str:
 
 def _version(name: str, program: Path) -> str:
     """Return the name and version that a program prints, without the trailing build details."""
-    text = _output(str(program.absolute()), "version" if name == "baseline" else "--version")
+    text = _output(str(program.absolute()), "version" if name in _SUBCOMMAND else "--version")
+    if name == "weed" and (found := re.match(r"version \w+ (\S+)", text)):
+        return f"SeaweedFS {found[1]}"
+    text = text.replace("version (dev)", "built from source")
     return text.partition("\n")[0].partition(" (")[0].partition(" [")[0]
 
 

@@ -23,7 +23,6 @@ from loadtests.bench.program import GATE_FAILED, Benchmark, log
 from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.rucket import Rucket
 from loadtests.bench.units import MIB
-from loadtests.bench.workloads.listing_workloads import upload_listing_objects
 from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Table, Verdict
 
@@ -32,6 +31,7 @@ IDLE_POLL_S = 2.0
 IDLE_TIMEOUT_S = 300.0
 OPEN_TIMEOUT_S = 30.0
 PSS_MIB_MAX = 400.0
+OBJECT_BYTES = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def measure_memory(server: Rucket, object_count: int, connection_count: int) -> 
     wait_idle(processes)
     empty = processes.pss_bytes()
     log(f"uploading {object_count:,} objects")
-    upload_listing_objects(store, object_count)
+    store.seed("small", object_count, OBJECT_BYTES)
     log("waiting until the server is idle")
     wait_idle(processes)
     filled = processes.pss_bytes()
@@ -120,7 +120,7 @@ def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:
 def main(arguments: Sequence[str] | None = None) -> int:
     """Print the measurements. Returns 3 if the memory usage exceeds the limit."""
     parser = Benchmark("loadtests.bench.memory", __doc__)
-    parser.add_count("--objects", 1_000_000, "number of objects, a multiple of 1000")
+    parser.add_count("--objects", 1_000_000, "number of objects")
     parser.add_count("--connections", 1000, "number of idle connections")
     parser.add_argument("--max-mib", type=float, default=PSS_MIB_MAX, help="limit with all objects")
     return parser.run(_measure, arguments, error_code=ExitCode.FAILED)

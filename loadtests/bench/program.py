@@ -19,12 +19,13 @@ from loadtests.bench.units import MIB
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 
 GATE_FAILED = 3
+BASELINE = "baseline"
 PROGRAMS = {
     "minio": "MinIO executable to compare with",
-    "mc": "MinIO's client, which sets up site replication",
     "garage": "Garage executable to compare with",
+    "weed": "SeaweedFS executable to compare with",
+    "warp": "executable of warp, MinIO's load generator",
     "postgres": "PostgreSQL's server executable (default: the installed version)",
-    "rclone": "rclone executable to compare with",
     "baseline": "another rucket executable to compare with",
 }
 
@@ -104,8 +105,7 @@ class Benchmark(argparse.ArgumentParser):
             machine = describe_machine(Path(name), programs)
         if commit() != measured_commit:
             measured_commit = measured_commit.removesuffix(DIRTY) + DIRTY
-        redacted = (w.partition(",")[0] + ",…,…" if "," in w and "://" in w else w for w in words)
-        command = f"{self.prog} {shlex.join(redacted)}".rstrip()
+        command = f"{self.prog} {shlex.join(words)}".rstrip()
         date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
         print_result(result)
         log(f"Commit {measured_commit}. Other programs used {others.cores:.2f} cores.")

@@ -29,7 +29,6 @@ from loadtests.bench.gates.system_calls import (
 )
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import FOLLOWER, LEADER, Rucket, Settings
 from rucket_platform.command_line import ExitCode
 from rucket_platform.faults.processes import Role
@@ -40,7 +39,6 @@ KIB = 1024
 SIZES_BYTES = {"1 KiB": KIB, "64 KiB": 64 * KIB, "1 MiB": KIB * KIB}
 METHODS = ("PUT", "GET")
 NODE_COUNT = 3
-DRIVE_COUNT = 4
 SETTINGS: Settings = {"server": {"workers": 1}}
 WARM_UP_COUNT = 5
 SETTLING_S = 1.0  # Time until nodes can serve reads without contacting the leader.
@@ -50,7 +48,6 @@ SYNCS, WRITTEN = "syncs", "bytes sent and written"
 COLUMNS = (CALLS, Destination.PROCESS, Destination.NODE, SYNCS, WRITTEN)
 GATED = (CALLS, Destination.PROCESS, Destination.NODE, SYNCS)
 ALL = "all"
-PEER = f"MinIO with {DRIVE_COUNT} drives"
 
 Budget = dict[str, dict[str, dict[str, int]]]
 """Counts indexed by request type, then process, then column."""
@@ -66,7 +63,7 @@ class RequestStart:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Print the counts. With `--limits`, check whether any request has become more expensive."""
-    parser = Benchmark("loadtests.bench.request_budget", __doc__, ["minio"])
+    parser = Benchmark("loadtests.bench.request_budget", __doc__)
     add = parser.add_argument
     parser.add_count("--requests", 20, "number of requests for each operation and object size")
     add("--limits", "--most", type=Path, metavar="FILE", help="fail if this budget is exceeded")
@@ -79,9 +76,6 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
     if shutil.which("strace") is None:
         raise EndpointError("strace isn't installed. Install it to count system calls.")
     budget = _measure_rucket(options.requests, folder)
-    if options.minio is not None:
-        for kind, costs in _measure_minio(options.minio, options.requests, folder).items():
-            budget[kind][PEER] = costs[ALL]
     tables = [
         table_of(kind, ({"process": name, **costs} for name, costs in processes.items()))
         for kind, processes in budget.items()
@@ -110,14 +104,6 @@ def _measure_rucket(request_count: int, folder: Path) -> Budget:
                 for process in processes_of(cluster.servers[number].pid, role):
                     threads |= dict.fromkeys(_threads(process.pid), f"{node}: {role}")
     return count(_calls_in(outputs), starts, threads, endpoint.port)
-
-
-def _measure_minio(program: Path, request_count: int, folder: Path) -> Budget:
-    prefix = _strace_prefix(folder / "calls")
-    with Minio(folder, program=program, drive_count=DRIVE_COUNT, prefix=prefix) as minio:
-        starts = _send_requests(minio.endpoint, request_count)
-        threads = dict.fromkeys(_threads(minio.servers[0].pid), PEER)
-    return count(_calls_in([folder / "calls"]), starts, threads, minio.endpoint.port)
 
 
 def _send_requests(endpoint: Endpoint, request_count: int) -> list[RequestStart]:
@@ -157,7 +143,7 @@ def _threads(pid: int) -> list[int]:
 
 def _requests(store: Store, request_count: int, starts: list[RequestStart]) -> Script:
     """Yield the requests of each type in sequence, appending their start times to `starts`."""
-    signer = store.signer()
+    signer = store.endpoint.signer()
     for name, size_bytes in SIZES_BYTES.items():
         for method in METHODS:
             for number in range(request_count):
@@ -167,7 +153,7 @@ def _requests(store: Store, request_count: int, starts: list[RequestStart]) -> S
                     head = signer.head(method, path, body_sha256=body.sha256, body_size=size_bytes)
                     yield Request(name, head, body.data)
                 else:
-                    yield Request(name, signer.head(method, path), expected_size=size_bytes)
+                    yield Request(name, signer.head(method, path), expected_body=body.data)
             starts.append(RequestStart("", time.time()))
             time.sleep(SETTLING_S)
 

@@ -14,7 +14,6 @@ import shutil
 import sys
 import time
 from concurrent.futures import Executor, ProcessPoolExecutor
-from contextlib import ExitStack
 from functools import cache, partial
 from statistics import median
 from typing import TYPE_CHECKING
@@ -24,18 +23,26 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.clients.store import Store
-from loadtests.bench.disks import Layout
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.reporting.figures import Sample, compare, summarize
 from loadtests.bench.reporting.results import Result, table_of
-from loadtests.bench.reporting.throughput import BASELINE, TIMES, format_ratio
-from loadtests.bench.runner import ROUNDS_MIN_PUBLISHED, rotated
-from loadtests.bench.servers.on_disks import MinioOnDisks, OnDisks, RucketOnDisks
+from loadtests.bench.rounds import (
+    TIMES,
+    Round,
+    Row,
+    add_round_options,
+    cost_ratio,
+    peers_of,
+    rate_ratio,
+    rounds_result,
+    turns,
+)
+from loadtests.bench.servers.contenders import contenders_on_disks
+from loadtests.bench.servers.on_disks import Layout, OnDisks
 from loadtests.bench.units import KIB, MIB
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from mypy_boto3_s3 import S3Client
@@ -51,7 +58,7 @@ LAYOUTS = {1: "one disk", 4: "four disks"}
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmark and return the exit code."""
     parser = Benchmark("loadtests.bench.sdk", __doc__, ["minio", "baseline"])
-    parser.add_count("--rounds", ROUNDS_MIN_PUBLISHED, "number of rounds")
+    add_round_options(parser, seconds=None)
     parser.add_count("--mib", 128, "size of each client's file, in MiB")
     parser.add_argument(
         "--disks", type=int, nargs="+", choices=LAYOUTS, default=list(LAYOUTS), help="default: both"
@@ -60,86 +67,62 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _measure(options: argparse.Namespace, folder: Path) -> Result:
-    names = ["Rucket", *(name for name in ("MinIO", BASELINE) if getattr(options, name.lower()))]
-    copy_count = 2 * len(names) * CLIENT_COUNT * (options.rounds + 2)
+    store_count = 1 + bool(options.minio) + bool(options.baseline)
+    copy_count = 2 * store_count * CLIENT_COUNT * (options.rounds + 2)
     require_free_space(folder, copy_count * options.mib * MIB, "--mib")
     source = folder / "file"
     source.write_bytes(os.urandom(options.mib * MIB))
-    rows: list[dict[str, Cell]] = []
+    rows: dict[str, dict[str, list[Round]]] = {}
     for disk_count in options.disks:
-        log(LAYOUTS[disk_count])
+        log(layout := LAYOUTS[disk_count])
         home = folder / str(disk_count)
-        with ExitStack() as stack:
-            stores = [stack.enter_context(_store(n, disk_count, options, home)) for n in names]
-            spawning = multiprocessing.get_context("spawn")
-            clients = stack.enter_context(ProcessPoolExecutor(CLIENT_COUNT, spawning))
-            samples = [
-                sample
-                for round_index in range(options.rounds + 1)
-                for store in rotated(stores, round_index)
-                for sample in _round(store, clients, source, round_index)
-                if round_index
-            ]
+        with (
+            contenders_on_disks(options, home, Layout(1, disk_count), uses_tls=True) as stores,
+            ProcessPoolExecutor(CLIENT_COUNT, multiprocessing.get_context("spawn")) as clients,
+        ):
+            for transfer in TRANSFERS:
+                rows[f"{transfer}, {layout}"] = {store.endpoint.name: [] for store in stores}
+            for number, (store, counts) in enumerate(turns(stores, options.rounds)):
+                for transfer, measured in _take_turn(store, clients, source, number).items():
+                    rows[f"{transfer}, {layout}"][store.endpoint.name] += [measured] * counts
         shutil.rmtree(home)
-        for transfer in TRANSFERS:
-            by_store = [
-                [s for s in samples if (s.workload, s.store) == (transfer, n)] for n in names
-            ]
-            rows.append(row_of(f"{transfer}, {LAYOUTS[disk_count]}", *by_store))
-    published = [{name: cell for name, cell in row.items() if BASELINE not in name} for row in rows]
     title = "boto3 over TLS"
-    return Result(title, [table_of(title, rows)], published=[table_of(title, published)])
+    table = table_of(title, (_line(name, row) for name, row in rows.items()))
+    return rounds_result(title, rows, [table], "The client is boto3.", options)
 
 
-def row_of(name: str, own: Sequence[Sample], *peers: Sequence[Sample]) -> dict[str, Cell]:
-    """Return the rate and CPU time of each store, and the medians of the rounds' ratios."""
-    rates: dict[str, Cell] = {"MiB/s": summarize(own).mib_per_second}
-    costs: dict[str, Cell] = {"CPU s/GiB": _cpu_s_per_gib(own)}
-    for samples in peers:
-        ratio = compare(own, samples)
-        rates[f"{ratio.peer} MiB/s"] = summarize(samples).mib_per_second
-        rates[f"{TIMES} {ratio.peer}"] = format_ratio(ratio.median, ratio.low, ratio.high)
-        costs[f"{ratio.peer} CPU s/GiB"] = _cpu_s_per_gib(samples)
-        costs[f"CPU {TIMES} {ratio.peer}"] = ratio.cpu_median
+def _line(name: str, row: Row) -> dict[str, Cell]:
+    own = row["Rucket"]
+    rates: dict[str, Cell] = {"MiB/s": median(each.rate for each in own)}
+    costs: dict[str, Cell] = {"CPU s/GiB": KIB * median(each.cost_s for each in own)}
+    for peer, its in peers_of(row).items():
+        rates[f"{peer} MiB/s"] = median(each.rate for each in its)
+        rates[f"{TIMES} {peer}"] = rate_ratio(own, its)
+        costs[f"{peer} CPU s/GiB"] = KIB * median(each.cost_s for each in its)
+        costs[f"CPU {TIMES} {peer}"] = cost_ratio(own, its)
     return {"Transfer": name, **rates, **costs}
 
 
-def _cpu_s_per_gib(samples: Sequence[Sample]) -> float:
-    return median((each.server_cpu_s or 0) * KIB * MIB / each.bytes_moved for each in samples)
-
-
-def _store(name: str, disk_count: int, options: argparse.Namespace, folder: Path) -> OnDisks:
-    disks = Layout(1, disk_count).directories(folder / name)
-    for disk in disks[0]:
-        disk.mkdir(parents=True)
-    if name == "MinIO":
-        return MinioOnDisks(folder, disks, program=options.minio, uses_tls=True)
-    program = options.baseline if name == BASELINE else None
-    return RucketOnDisks(folder, disks, name=name, program=program, uses_tls=True)
-
-
-def _round(store: OnDisks, clients: Executor, source: Path, round_index: int) -> Iterator[Sample]:
+def _take_turn(store: OnDisks, clients: Executor, source: Path, number: int) -> dict[str, Round]:
     """Upload the file with each client, download it again, and compare the copies."""
-    name, bucket = store.endpoint.name, store.store.bucket
-    copies = [source.with_name(f"copy-{round_index}-{number}") for number in range(CLIENT_COUNT)]
+    name, bucket, found = store.endpoint.name, store.store.bucket, {}
+    copies = [source.with_name(f"copy-{number}-{client}") for client in range(CLIENT_COUNT)]
     for transfer in TRANSFERS:
-        work: Callable[[Path], float] = partial(_transfer, transfer, store.endpoint, bucket, source)
+        work: Callable[[Path], None] = partial(_transfer, transfer, store.endpoint, bucket, source)
         before_s, started_s = store.processes.cpu_s(), time.monotonic()
-        latencies_s = tuple(clients.map(work, copies))
+        list(clients.map(work, copies))
         elapsed_s, cpu_s = time.monotonic() - started_s, store.processes.cpu_s() - before_s
-        size_bytes = CLIENT_COUNT * source.stat().st_size
-        yield Sample(
-            name, transfer, round_index, latencies_s, size_bytes, elapsed_s, 0, cpu_s, None
-        )
+        found[transfer] = Round(CLIENT_COUNT * source.stat().st_size / MIB, elapsed_s, cpu_s)
     for copy in copies:
         if not filecmp.cmp(source, copy, shallow=False):
             raise LoadError(f"{name}: the download of {copy.name} differs from the uploaded file")
         copy.unlink()
+    return found
 
 
-def _transfer(transfer: str, endpoint: Endpoint, bucket: str, source: Path, copy: Path) -> float:
-    """Run in a client process, and return the elapsed seconds."""
-    s3, started_s = _client(endpoint), time.monotonic()
+def _transfer(transfer: str, endpoint: Endpoint, bucket: str, source: Path, copy: Path) -> None:
+    """Run in a client process."""
+    s3 = _client(endpoint)
     try:
         if transfer == TRANSFERS[0]:
             s3.upload_file(str(source), bucket, copy.name)
@@ -147,7 +130,6 @@ def _transfer(transfer: str, endpoint: Endpoint, bucket: str, source: Path, copy
             s3.download_file(bucket, copy.name, str(copy))
     except (Boto3Error, BotoCoreError, ClientError) as error:
         raise LoadError(f"{endpoint.name}: {transfer.lower()} failed: {error}") from error
-    return time.monotonic() - started_s
 
 
 @cache

@@ -79,4 +79,4 @@ def _framed(pieces: Pieces, checksum: str) -> Pieces:
 
 
 def _chunk(data: bytes | memoryview) -> bytes:
-    return b"%x\r\n%b\r\n" % (len(data), data)
+    return b"".join((b"%x\r\n" % len(data), data, b"\r\n"))

@@ -1,16 +1,12 @@
 ##@ Benchmarks
 
 .PHONY: bench
-bench: .venv/installed ## Compare speed with other stores: make bench ARGS="--minio FILE --garage FILE"
-	@.venv/bin/python -m loadtests.bench $(ARGS)
+bench: .venv/installed ## Run workload files on one server, and on other stores: make bench ARGS="--minio FILE --garage FILE --weed FILE"
+	@.venv/bin/python -m loadtests.bench.kit single $(ARGS)
 
 .PHONY: bench-page
-bench-page: .venv/installed ## Write the tables of docs/reference/performance.md, or run another benchmark from that page: ARGS=--only=NAME
+bench-page: .venv/installed ## Write the tables of docs/reference/performance.md and the README's headline: ARGS=--only=NAME
 	@.venv/bin/python -m loadtests.bench.page $(ARGS)
-
-.PHONY: bench-disks
-bench-disks: .venv/installed ## Compare machines with several disks with MinIO: make bench-disks ARGS="--minio FILE --mc FILE --hard-disks"
-	@.venv/bin/python -m loadtests.bench.disks $(ARGS)
 
 .PHONY: bench-sdk
 bench-sdk: .venv/installed ## Compare boto3's multipart transfers over TLS with MinIO: make bench-sdk ARGS="--minio FILE"
@@ -44,45 +40,21 @@ uploads-gate: .venv/installed ## Fail if boto3's uploads over TLS call many more
 bench-comparison: .venv/installed ## Count the false and the missed alarms of `rucketctl load alternate`: ARGS="--trials 5"
 	@.venv/bin/python -m tests.benchmarks.comparison_trials $(ARGS)
 
-.PHONY: bench-objects
-bench-objects: .venv/installed ## Measure one node's store with millions of small objects: make bench-objects ARGS="--objects 10000000"
-	@.venv/bin/python -m tests.benchmarks.small_objects_store $(ARGS)
-
-.PHONY: bench-cold-index
-bench-cold-index: .venv/installed ## Measure writes to an index that is four times larger than memory (needs root)
-	@.venv/bin/python -m tests.benchmarks.cold_index $(ARGS)
-
 .PHONY: bench-jobs
 bench-jobs: .venv/installed ## Fail if ten times the objects cost a background job more than twelve times the CPU: make bench-jobs ARGS="--only repair scrub"
 	@.venv/bin/python -m tests.benchmarks.growth $(ARGS)
 
-.PHONY: bench-aged
-bench-aged: .venv/installed ## Measure requests and jobs after a million objects were written, deleted and compacted (needs 20 GB)
-	@.venv/bin/python -m tests.benchmarks.aged $(ARGS)
-
-.PHONY: bench-large-cluster
-bench-large-cluster: .venv/installed ## Take three nodes with a million small blobs through a restart, a lost node and an added node (needs 55 GB)
-	@.venv/bin/python -m tests.benchmarks.large_cluster $(ARGS)
-
-.PHONY: bench-refill
-bench-refill: .venv/installed ## Measure the CPU time per blob with which three nodes refill an empty node
-	@.venv/bin/python -m tests.benchmarks.refill $(ARGS)
-
 .PHONY: bench-gate
-bench-gate: .venv/installed ## Fail if requests take more CPU time than the stored baseline
-	@.venv/bin/python -m loadtests.bench --quick --rounds 4 --seconds 1 --only '^16 clients ((PUT|GET) (1|64) KiB|HEAD|DELETE|LIST)' --cpu-gate loadtests/bench/cpu_baseline.json $(ARGS)
+bench-gate: .venv/installed ## Fail if requests are slower or take more CPU time than in another build: make bench-gate BASELINE=PATH/bin/rucket
+	@.venv/bin/python -m loadtests.bench.kit single --rows put-1KiB put-64KiB get-1KiB mixed-64KiB list --rounds 12 --tolerance 25 --baseline "$(or $(BASELINE),$(error Set BASELINE to the rucket program of another build))" $(ARGS)
 
 .PHONY: bench-light-load
 bench-light-load: .venv/installed ## Fail if a machine with eight disks wakes up too often at one small GET per second
 	@.venv/bin/python -m loadtests.bench.light_load $(ARGS)
 
 .PHONY: bench-cluster
-bench-cluster: .venv/installed ## Measure a cluster's failover, repair and throughput: make bench-cluster ARGS="--minio FILE --garage FILE --report DIR"
-	@.venv/bin/python -m loadtests.bench.cluster $(ARGS)
-
-.PHONY: bench-database
-bench-database: .venv/installed ## Compare metadata in PostgreSQL with the embedded index: throughput, the writer's cost and the local size
-	@.venv/bin/python -m loadtests.bench.database $(ARGS)
+bench-cluster: .venv/installed ## Run workload files on three nodes, and on other stores: make bench-cluster ARGS="--minio FILE --garage FILE"
+	@.venv/bin/python -m loadtests.bench.kit cluster $(ARGS)
 
 .PHONY: bench-database-sizing
 bench-database-sizing: .venv/installed ## Count PostgreSQL's statements, traffic, connections and size with 3, 9 and 13 nodes
@@ -101,24 +73,12 @@ budget-gate: .venv/installed ## Fail if a request to a cluster exceeds the store
 	@.venv/bin/python -m loadtests.bench.request_budget --limits loadtests/bench/request_budget.json $(ARGS)
 
 .PHONY: bench-regions
-bench-regions: .venv/installed ## Measure replication lag, catch-up and failover of two regions: make bench-regions ARGS="--minio FILE --mc FILE"
-	@.venv/bin/python -m loadtests.bench.regions $(ARGS)
-
-.PHONY: bench-distance
-bench-distance: .venv/installed ## Measure replication and backups over a link with delay and loss: make bench-distance ARGS="--minio FILE --mc FILE"
-	@.venv/bin/python -m loadtests.bench.regions.distance $(ARGS)
-
-.PHONY: bench-compression
-bench-compression: .venv/installed ## Compare the space and speed of compression with MinIO's: make bench-compression ARGS="--minio FILE"
-	@.venv/bin/python -m loadtests.bench.compression $(ARGS)
+bench-regions: .venv/installed ## Measure the requests, CPU time and memory with which two equal regions compare their objects
+	@.venv/bin/python -m tests.benchmarks.region_comparison $(ARGS)
 
 .PHONY: bench-memory
 bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)
-
-.PHONY: bench-overload
-bench-overload: .venv/installed ## Flood a server, and measure its throughput and a second user's latency: make bench-overload ARGS="--minio FILE --mc FILE"
-	@.venv/bin/python -m loadtests.bench.overload $(ARGS)
 
 .PHONY: bench-rate-limits
 bench-rate-limits: .venv/installed ## Send ten times a user's rate limits, and measure that user's rate and a second user's latency
@@ -127,7 +87,3 @@ bench-rate-limits: .venv/installed ## Send ten times a user's rate limits, and m
 .PHONY: bench-limited-clients
 bench-limited-clients: .venv/installed ## Give real clients a minute of work at a rate limit (installs DuckDB with micromamba)
 	@.venv/bin/pytest tests/clients/limits/minute_of_work.py -n 4 -rsP $(ARGS)
-
-.PHONY: bench-import
-bench-import: .venv/installed ## Measure the object import's speed and memory: make bench-import ARGS="--minio FILE --rclone FILE"
-	@.venv/bin/python -m loadtests.bench.imports $(ARGS)

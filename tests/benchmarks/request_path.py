@@ -21,7 +21,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from loadtests.bench.gates.calibration import measure_calibration_s
-from loadtests.bench.gates.cpu_gate import Cost
 from loadtests.bench.program import Benchmark
 from loadtests.bench.reporting.results import Result, table_of
 from rucket.config.sources import load_settings
@@ -43,6 +42,17 @@ from tests.unit.in_process_client import Transfer
 CREDENTIALS = SigningCredentials("rucket", "secret-of-the-benchmark")
 HOST = "127.0.0.1:9000"
 PEER = Peer("127.0.0.1:50000", "http", "", "")
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """The CPU time of a request. A yard is a thousandth of the calibration workload's CPU time."""
+
+    workload: str
+    server_cpu_us: float
+    yards: float
+
+
 MESSAGE_SIZE_BYTES = 64 * 1024
 CONNECTION_COUNT = 16
 ROUND_COUNT = 5

@@ -14,34 +14,10 @@ from tests.benchmarks import (
     identity,
     region_comparison,
     request_path,
-    small_objects_store,
 )
-from tests.benchmarks.small_objects import SmallObjects
 from tests.support.paths import REPOSITORY
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.mark.parametrize("is_ordered", [False, True])
-def test_store_fills_lists_and_starts_again(tmp_path: Path, *, is_ordered: bool) -> None:
-    """All objects are acknowledged, and listed after the process that put them has died."""
-    objects = SmallObjects(300, is_ordered=is_ordered)
-
-    figures = asyncio.run(small_objects_store.measure(tmp_path, objects))
-
-    assert len(figures.filled.tenths_s) == 10
-    assert min(figures.index_bytes, figures.log_bytes, figures.list_rows_per_s) > 0
-    assert figures.named()["Objects"] == 300
-
-
-def test_keys_in_no_order_are_all_different() -> None:
-    """Every object has a key of its own, of the size that was asked for."""
-    objects = SmallObjects(5_000, key_size_bytes=100)
-
-    keys = {objects.key(number) for number in range(objects.count)}
-
-    assert len(keys) == objects.count
-    assert {len(key) for key in keys} == {100}
 
 
 def test_every_kind_of_request_has_a_cost(tmp_path: Path) -> None:
@@ -89,10 +65,8 @@ def test_comparing_equal_regions_needs_few_bytes_and_constant_memory(tmp_path_fa
     "command",
     [
         "growth --objects 50 --rounds 1 --operations --only scrub",
-        "refill --objects 300",
         "region_comparison 100",
         "request_path --only DELETE",
-        "small_objects_store --objects 200",
     ],
 )
 def test_a_program_writes_the_shared_report(command: str, tmp_path: Path) -> None:

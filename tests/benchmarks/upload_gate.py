@@ -16,10 +16,9 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from loadtests.bench.disks import Layout
 from loadtests.bench.program import Benchmark
 from loadtests.bench.sdk import LAYOUTS
-from loadtests.bench.servers.on_disks import RucketOnDisks
+from loadtests.bench.servers.on_disks import Layout, RucketOnDisks
 from loadtests.bench.units import MIB
 from rucket_platform.faults.processes import Role, processes_with_role
 from tests.benchmarks.request_gate import compare

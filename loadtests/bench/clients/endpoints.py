@@ -1,17 +1,18 @@
-"""Benchmark endpoints: a name, a URL and credentials. Only loopback is allowed by default."""
+"""Benchmark endpoints: a name, a URL and credentials."""
 
-import ipaddress
-import socket
 import ssl
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
-from urllib.parse import urlsplit
+
+from loadtests.generator.signing import Signer
+from rucket_platform.clients.connection import Connection
 
 DEFAULT_PORT = 80
 
 
 class EndpointError(Exception):
-    """An endpoint is malformed, not allowed or unreachable, or it rejects the credentials."""
+    """A store cannot be started or reached, or it rejects the credentials."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,51 +57,12 @@ class Endpoint:
         """Return a client's TLS settings, or None if the endpoint uses plain HTTP."""
         return ssl.create_default_context(cafile=self.ca_file) if self.ca_file else None
 
+    def signer(self) -> Signer:
+        """Return a signer whose signatures are valid for the next few minutes."""
+        keys = self.access_key, self.secret_key
+        return Signer(self.authority, self.region, *keys, datetime.now(UTC))
 
-def parse_endpoint(text: str) -> Endpoint:
-    """Parse `name=http://host:port,access key,secret key`.
-
-    Raises:
-        EndpointError: The string does not have this form. The message never quotes the string,
-            because any part of a malformed string may be the secret key.
-    """
-    name, equals, rest = text.partition("=")
-    parts = rest.split(",")
-    if not (name and equals) or len(parts) != 3 or not all(parts):
-        raise EndpointError("invalid endpoint. Use the format NAME=URL,ACCESS_KEY,SECRET_KEY.")
-    url, access_key, secret_key = parts
-    invalid_url = EndpointError(
-        "invalid endpoint URL. Use the format http://HOST:PORT. The load generator does not "
-        "support TLS for servers that it did not start."
-    )
-    try:
-        split = urlsplit(url)
-        port = split.port or DEFAULT_PORT
-    except ValueError:
-        raise invalid_url from None
-    if split.scheme != "http" or split.hostname is None or split.path not in ("", "/"):
-        raise invalid_url
-    return Endpoint(name, split.hostname, port, access_key, secret_key)
-
-
-def require_loopback(endpoint: Endpoint) -> None:
-    """Reject an endpoint that is not on this machine.
-
-    Raises:
-        EndpointError: The host name does not resolve, or resolves to a non-loopback address.
-    """
-    try:
-        found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
-    except OSError as error:
-        raise EndpointError(
-            f"{endpoint.name}: cannot resolve host {endpoint.host}: {error}"
-        ) from error
-    addresses = {str(entry[4][0]) for entry in found}
-    remote = [
-        address for address in sorted(addresses) if not ipaddress.ip_address(address).is_loopback
-    ]
-    if remote:
-        raise EndpointError(
-            f"{endpoint.name}: {endpoint.host} resolves to {', '.join(remote)}, which is not on "
-            "this machine. Pass --allow-remote to send load to another machine."
-        )
+    def connection(self) -> Connection:
+        """Return the settings for the clients of `rucket_platform`."""
+        ca = self.ca_file.read_text() if self.ca_file else None
+        return Connection(self.url, self.region, self.access_key, self.secret_key, authority=ca)

@@ -11,24 +11,25 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from itertools import cycle
 from pathlib import Path
 from statistics import fmean
 
 import psutil
 
 from loadtests.bench.clients.endpoints import EndpointError
-from loadtests.bench.clients.http_load import LoadError
-from loadtests.bench.clients.store import Store
+from loadtests.bench.clients.http_load import LoadError, Request, run_scripts
+from loadtests.bench.clients.store import Store, body_of, object_key
 from loadtests.bench.gates.calibration import background_calibration
 from loadtests.bench.growth.model import Cluster, Load, Usage, normalize_cpu_speed
 from loadtests.bench.growth.report import growth_result
 from loadtests.bench.hardware.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.reporting.figures import percentile
 from loadtests.bench.reporting.results import Result
+from loadtests.bench.rounds import percentile
 from loadtests.bench.servers.rucket import LEADER, Rucket, metric_total
 from loadtests.bench.units import number_between
-from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects
 from rucket_platform.command_line import positive_int
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
@@ -46,9 +47,31 @@ CONNECTION_MULTIPLIER = 8
 
 The additional connections produce larger batches.
 """
+OBJECT_COUNT = 1000
 TRIES_MAX = 3
 SHARE_MAX = 0.6
 """The maximum fraction of the machine's CPU for all nodes combined. The clients need the rest."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Workload:
+    method: str
+    size_bytes: int
+    connection_count: int
+
+    def scripts(self, store: Store) -> list[Iterator[Request]]:
+        signer, requests, size_bytes = store.endpoint.signer(), [], self.size_bytes
+        for number in range(OBJECT_COUNT):
+            path, body = (
+                store.path(object_key(str(size_bytes), number)),
+                body_of(number, size_bytes),
+            )
+            if self.method == "PUT":
+                head = signer.head("PUT", path, body_sha256=body.sha256, body_size=size_bytes)
+                requests.append(Request("PUT", head, body.data))
+            else:
+                requests.append(Request("GET", signer.head("GET", path), expected_body=body.data))
+        return [cycle(requests[n:] + requests[:n]) for n in range(self.connection_count)]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -86,26 +109,25 @@ def measure_cluster(node_count: int, options: argparse.Namespace, folder: Path) 
     """
     log(f"starting {node_count} {'node' if node_count == 1 else 'nodes'}")
     connection_count = options.connections
-    workloads: list[PutObjects | GetObjects] = [
-        *(PutObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
-        *(GetObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
+    workloads = [
+        _Workload(method, size, connection_count)
+        for method in ("PUT", "GET")
+        for size in SIZES_BYTES
     ]
     with ExitStack() as stack:
         groups = stack.enter_context(cpu_groups(node_count))
         prefixes = [group.command_prefix for group in groups]
         members = Rucket(folder, node_count, settings=SETTINGS, prefixes=prefixes)
         store = stack.enter_context(members).store
-        for workload in workloads:
-            workload.prepare(store)
+        for size_bytes in SIZES_BYTES:
+            store.seed(str(size_bytes), OBJECT_COUNT, size_bytes)
         members.await_caught_up()
         with _cpu_limits(groups, options.cores):
             time.sleep(SETTLING_S)
             _, idle = _measure_usage(members, lambda: time.sleep(IDLE_S))
             idle_leader, idle_other = _by_role(idle, members.find(LEADER))
             loads = [_measure(members, store, workload, options.seconds) for workload in workloads]
-            high_concurrency_puts = PutObjects(
-                KIB, connection_count=connection_count * CONNECTION_MULTIPLIER
-            )
+            high_concurrency_puts = _Workload("PUT", KIB, connection_count * CONNECTION_MULTIPLIER)
             high_concurrency_load = _measure(members, store, high_concurrency_puts, options.seconds)
     return Cluster(
         node_count, options.cores, idle_leader, idle_other, tuple(loads), high_concurrency_load
@@ -124,9 +146,7 @@ def _cpu_limits(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
             group.limit(None)
 
 
-def _measure(
-    members: Rucket, store: Store, workload: PutObjects | GetObjects, seconds: float
-) -> Load:
+def _measure(members: Rucket, store: Store, workload: _Workload, seconds: float) -> Load:
     """Measure a workload, retrying if requests fail or the leader changes."""
     for _ in range(TRIES_MAX - 1):
         try:
@@ -136,25 +156,24 @@ def _measure(
     return _measure_once(members, store, workload, seconds)
 
 
-def _measure_once(
-    members: Rucket, store: Store, workload: PutObjects | GetObjects, seconds: float
-) -> Load:
-    workload.stage(store).run(WARM_UP_S)
-    staged = workload.stage(store)
+def _measure_once(members: Rucket, store: Store, workload: _Workload, seconds: float) -> Load:
+    scripts = workload.scripts(store)
+    run_scripts(store.endpoint, scripts, WARM_UP_S)
     leader = members.find(LEADER)
     metrics_before = members.metrics(leader)
     with background_calibration() as calibrations_s:
-        measured, usages = _measure_usage(members, lambda: staged.run(seconds))
+        measured, usages = _measure_usage(
+            members, lambda: run_scripts(store.endpoint, scripts, seconds)
+        )
     batch_size = mean_batch_size(metrics_before, members.metrics(leader))
-    staged.verify()
     if members.find(LEADER) != leader:
-        raise LoadError(f"{workload.name}: the leader changed during the measurement")
+        raise LoadError(f"{workload.method}: the leader changed during the measurement")
     leader_usage, follower_usage = _by_role(usages, leader)
-    latencies_s = [each for times in measured.latencies_s.values() for each in times]
+    latencies_s = measured.latencies_s
     return Load(
-        method="GET" if isinstance(workload, GetObjects) else "PUT",
+        method=workload.method,
         size_bytes=workload.size_bytes,
-        per_second=measured.unit_count / measured.elapsed_s,
+        per_second=len(latencies_s) / measured.elapsed_s,
         p50_ms=percentile(latencies_s, 0.5) * 1000,
         p99_ms=percentile(latencies_s, 0.99) * 1000,
         leader=leader_usage,

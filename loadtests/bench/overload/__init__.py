@@ -1,1 +1,1 @@
-"""Measures how a store behaves under tenfold overload, and how it treats a second user."""
+"""Measures how a store enforces a rate limit under a flood, and how it treats a second user."""

@@ -12,13 +12,11 @@ import time
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from http import HTTPStatus
 
 import uvloop
 
 from loadtests.bench.clients.endpoints import Endpoint
-from loadtests.bench.clients.signing import Signer
 from loadtests.bench.clients.store import body_of
 
 TIMEOUT_S = 10.0
@@ -33,7 +31,7 @@ class Load:
     """The requests of one user.
 
     Attributes:
-        rate_per_s: The offered rate. If 0, `client_count` clients send requests back to back.
+        rate_per_s: The offered rate.
         jitter_seed: If set, each request is due at a random time within its interval. Two loads
             with fixed intervals would either always collide or never collide.
         connection_count: If set, this many connections are opened in advance and used in rotation,
@@ -45,7 +43,6 @@ class Load:
     size_bytes: int
     seconds: float
     rate_per_s: float = 0.0
-    client_count: int = 0
     method: str = "PUT"
     jitter_seed: int | None = None
     connection_count: int = 0
@@ -99,7 +96,7 @@ class _Client:
         self._take_idle = self._idle.popleft if load.connection_count else self._idle.pop
         self._started_s = 0.0
         self._body = body_of(0, load.size_bytes)
-        signer = Signer(load.endpoint, datetime.now(UTC))
+        signer = load.endpoint.signer()
         self._heads = [
             signer.head(
                 "PUT",
@@ -119,8 +116,6 @@ class _Client:
             self._idle.append(await self._connect())
         self._started_s = time.monotonic()
         async with asyncio.TaskGroup() as group:
-            for number in range(load.client_count):
-                group.create_task(self._put_repeatedly(number))
             for number, offset_s in enumerate(load.due_times_s()):
                 due_s = self._started_s + offset_s
                 if due_s > time.monotonic():
@@ -129,11 +124,6 @@ class _Client:
         for _, writer in self._idle:
             writer.transport.abort()
         return self._outcome
-
-    async def _put_repeatedly(self, number: int) -> None:
-        while (now_s := time.monotonic()) < self._started_s + self._load.seconds:
-            await self._put(number, now_s)
-            number += self._load.client_count
 
     async def _put(self, number: int, due_s: float) -> None:
         outcome = self._outcome

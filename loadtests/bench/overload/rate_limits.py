@@ -18,15 +18,16 @@ from pathlib import Path
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.clients.store import Store
-from loadtests.bench.overload.__main__ import OVERLOAD_FACTOR, percentile
 from loadtests.bench.overload.open_loop import KEY_COUNT, Load, Outcome, run
 from loadtests.bench.program import GATE_FAILED, Benchmark, log
 from loadtests.bench.reporting.results import Result, table_of
+from loadtests.bench.rounds import percentile
 from loadtests.bench.servers.rucket import Rucket, Settings
 from rucket_platform.clients.admin import AccessKeyPair
 from rucket_platform.reports.content import Cell, Verdict
 
 KIB = 1024
+OVERLOAD_FACTOR = 10
 DEVIATION_MAX = 0.1
 SLOWDOWN_MAX = 2.0
 LIMITED_USER, SECOND_USER = "limited", "second"

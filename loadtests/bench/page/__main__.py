@@ -22,6 +22,7 @@ import psutil
 from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.machine import commit
 from loadtests.bench.page.markdown import (
+    HEADLINE_SECTION,
     OTHER_CORES_MAX,
     PageError,
     SavedReport,
@@ -31,14 +32,14 @@ from loadtests.bench.page.markdown import (
     require_publishable,
     section_text,
 )
-from loadtests.bench.page.sections import PUBLISHED, SECTIONS, Section
-from loadtests.bench.program import PROGRAMS, Benchmark, log
+from loadtests.bench.page.sections import SECTIONS, Section
+from loadtests.bench.program import Benchmark, log
 from loadtests.bench.reporting.rendering import markdown_table
-from loadtests.bench.reporting.throughput import BASELINE_TITLE
-from rucket_platform.command_line import ExitCode, interrupts_deferred, run_command
+from loadtests.bench.rounds import BASELINE_TITLE, ROUND_COUNT
+from rucket_platform.command_line import ExitCode, interrupts_deferred, number, run_command
 
 PAGE, README = Path("docs/reference/performance.md"), Path("README.md")
-PEERS = ("minio", "mc", "garage", "rclone")
+PEERS = ("warp", "minio", "garage", "weed")
 IDLE_TRIES = 20
 CLEANUP_TIMEOUT_S = 90.0
 LOG_TAIL_LINES = 15
@@ -46,11 +47,13 @@ LOG_TAIL_LINES = 15
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmarks and write the page. Fails if any section could not be updated."""
-    parser = Benchmark("loadtests.bench.page", __doc__, list(PROGRAMS))
+    parser = Benchmark("loadtests.bench.page", __doc__, [*PEERS, "baseline"])
     add, names = parser.add_argument, [section.name for section in SECTIONS]
     add("--only", choices=names, action="append", help="run only this section. Can be repeated")
     add("--resume", action="store_true", help="skip sections that the page has for this commit")
     add("--quick", action="store_true", help="test the setup, and write the page into --report")
+    parser.add_count("--rounds", None, f"rounds of each row (default and minimum: {ROUND_COUNT})")
+    add("--seconds", type=number(0.05, 60), metavar="N", help="duration of a turn (default: 0.7)")
     parser.add_count("--timeout", 3600, "time limit for each section, in seconds")
     parser.add_path("--page", "FILE", f"the page to update (default: {PAGE})")
     parser.set_defaults(page=PAGE, report=Path("dist/performance"))
@@ -63,10 +66,12 @@ def _run(parser: Benchmark, options: argparse.Namespace) -> int:
         programs = parser.programs(options)
     except EndpointError as error:
         raise PageError(str(error)) from error
+    if not options.quick and (options.rounds or ROUND_COUNT) < ROUND_COUNT:
+        raise PageError(f"a confidence interval needs --rounds {ROUND_COUNT} or more.")
     page = options.page.read_text(encoding="utf-8")
-    sections = [each for each in SECTIONS if each.name in (options.only or PUBLISHED)]
-    blocks = {each: find_block(page, each.name)[1] for each in sections if each.name in PUBLISHED}
-    if options.resume and not options.only:
+    sections = [each for each in SECTIONS if not options.only or each.name in options.only]
+    blocks = {each: find_block(page, each.name)[1] for each in sections}
+    if options.resume:
         sections = [each for each in sections if f"commit {commit()}," not in blocks[each]]
     for name in PEERS:
         if name not in programs and any(name in each.programs for each in sections):
@@ -85,26 +90,26 @@ def _run(parser: Benchmark, options: argparse.Namespace) -> int:
             report = _measure(section, programs, options)
             if not options.quick:
                 require_publishable(report.commit, report.other_cores)
+            if section.name == HEADLINE_SECTION:
+                headline = headline_text(report)
+                if target == PAGE:
+                    _update(README, "headline", headline)
+                else:
+                    print(headline, flush=True)
         except PageError as error:
             log(f"{section.name}: {error}")
             failed.append(section.name)
             continue
-        if section not in blocks:
-            print(section_text(section.name, report), flush=True)
-            continue
-        page = _update(target, section.name, section_text(section.name, report))
-        if target == PAGE and "<!-- generated: headline -->" in README.read_text("utf-8"):
-            _update(README, "headline", headline_text(page))
+        _update(target, section.name, section_text(section, report))
     if failed:
         log(f"These sections were not updated: {', '.join(failed)}. Repeat them with --resume.")
     return ExitCode.FAILED if failed else ExitCode.PASSED
 
 
-def _update(path: Path, block: str, content: str) -> str:
+def _update(path: Path, block: str, content: str) -> None:
     text = replace_block(path.read_text(encoding="utf-8"), block, content)
     path.write_text(text, encoding="utf-8")
     log(f"{block}: updated {path}")
-    return text
 
 
 def _busy_cores() -> float:
@@ -123,8 +128,8 @@ def _measure(
     """Run a section's benchmark, and print its comparison with the baseline, if there is one."""
     folder, log_file = options.report / section.name, options.report / f"{section.name}.log"
     shutil.rmtree(folder, ignore_errors=True)
-    command = [sys.executable, *section.command(programs, is_quick=options.quick)]
-    command += ["--report", str(folder)]
+    arguments = section.arguments(programs, options.rounds, options.seconds, is_quick=options.quick)
+    command = [sys.executable, *arguments, "--report", str(folder)]
     command += ["--data-dir", str(options.data_dir)] if options.data_dir else []
     log(f"{section.name}: {shlex.join(command)}")
     started_s = time.monotonic()

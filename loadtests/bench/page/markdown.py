@@ -4,23 +4,20 @@ import re
 from dataclasses import dataclass
 
 from loadtests.bench.machine import DIRTY, UNKNOWN
-from loadtests.bench.page.sections import PUBLISHED, SECTIONS
+from loadtests.bench.page.sections import Section
 from loadtests.bench.reporting.rendering import markdown_table
 from loadtests.bench.reporting.results import Run, table_of
-from loadtests.bench.reporting.throughput import TIMES
+from loadtests.bench.rounds import TIMES
 from rucket_platform.errors import PlatformError
 from rucket_platform.reports.content import Table
 
 OTHER_CORES_MAX = 0.15
-HEADLINES = (
-    ("single", "Single server", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
-    ("random-reads", "Single server", ("random GET",)),
-    ("throughput", "Three nodes", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
-    ("disks", "One machine, four disks", ("4 clients",)),
+HEADLINE_SECTION = "warp"
+_HEADLINE_TEXT = (
+    "These rates were measured with MinIO's warp, which shared {cores} cores with one server. A "
+    "ratio above 1 means that Rucket was faster, and the parentheses hold its 95% confidence "
+    "interval. The peers are {peers}."
 )
-"""The README repeats the rows that start with these texts, from each section's first table."""
-
-_REPEATED_READ = re.compile(r"^(\| (?:\d+ clients )?GET \d+ \w+)", re.MULTILINE)
 
 
 class PageError(PlatformError):
@@ -29,10 +26,11 @@ class PageError(PlatformError):
 
 @dataclass(frozen=True, slots=True)
 class SavedReport(Run):
-    """The part of a JSON report that all benchmarks share."""
+    """The part of a JSON report that all sections share."""
 
     tables: list[Table]
     published: list[Table]
+    method: str
 
 
 def require_publishable(commit: str, other_cores: float) -> None:
@@ -53,39 +51,43 @@ def require_publishable(commit: str, other_cores: float) -> None:
         )
 
 
-def section_text(name: str, report: SavedReport) -> str:
-    """Return a section's tables, followed by the command, commit and machine that produced them."""
+def section_text(section: Section, report: SavedReport) -> str:
+    """Return a section's tables, followed by the method, commit and machine that produced them."""
     machine = report.machine
-    # A report also lists the stores that its benchmark found on the PATH but did not start.
-    programs = next((each.programs for each in SECTIONS if each.name == name), ())
-    stores = (store for store in ("minio", "garage") if store in programs and store in machine)
-    peers = "".join(f", {machine[store]}" for store in stores)
+    programs = "".join(f", {machine[name]}" for name in section.programs if name in machine)
     source = (
-        f"`make bench-page ARGS=--only={name}` at commit {report.commit}, {report.date[:10]}. "
-        f"{machine['cores']} {machine['cpu']} cores, {machine['memory']}, "
-        f"{machine['filesystem'].split()[0]}, Python {machine['python']}{peers}."
+        f"`make bench-page ARGS=--only={section.name}` at commit {report.commit}, "
+        f"{report.date[:10]}. {machine['cores']} {machine['cpu']} cores, {machine['memory']}, "
+        f"{machine['filesystem'].split()[0]}, Python {machine['python']}{programs}."
     )
-    text = "\n\n".join([*map(markdown_table, report.published), source])
-    return _REPEATED_READ.sub(r"\1 (cached)", text) if name in PUBLISHED else text
+    return "\n\n".join([*map(markdown_table, report.published), report.method, source])
 
 
-def headline_text(page: str) -> str:
-    """Return the README's table, which repeats a few rows of the performance page."""
-    rows, ratios = [], (f"{TIMES} MinIO", f"{TIMES} Garage")
-    for name, deployment, workloads in HEADLINES:
-        first_table = find_block(page, name)[1].strip().partition("\n\n")[0]
-        lines = [line.strip("| ").split(" | ") for line in first_table.splitlines()]
-        for cells in (cells for cells in lines if cells[0].startswith(workloads)):
-            row = dict(zip(lines[0], cells, strict=True))
-            rows.append(
-                {
-                    "Deployment": deployment,
-                    "Request": cells[0].rpartition(" clients ")[2].removesuffix(", MiB/s"),
-                    "Rate": f"{cells[1]}/s" if "Requests/s" in row else f"{cells[1]} MiB/s",
-                    **{each: row.get(each, "").partition(" ")[0] or None for each in ratios},
-                }
-            )
-    return markdown_table(table_of("", rows))
+def headline_text(report: SavedReport) -> str:
+    """Return the README's table, which compares each row with the fastest peer of that row.
+
+    Raises:
+        PageError: No peer was measured.
+    """
+    (table,) = report.published
+    peers = [name.removeprefix(f"{TIMES} ") for name in table.columns if name.startswith(TIMES)]
+    if not peers:
+        raise PageError("the README's headline needs a peer. Install MinIO, Garage or SeaweedFS.")
+    rows = []
+    for cells in (dict(zip(table.columns, row, strict=True)) for row in table.rows):
+        ratios = {peer: str(cells[f"{TIMES} {peer}"]) for peer in peers}
+        _, fastest = min((float(ratio.split()[0]), peer) for peer, ratio in ratios.items())
+        rows.append(
+            {
+                "Request": cells["Workload"],
+                "Rucket, per second": cells["Requests/s"],
+                "Fastest peer": fastest,
+                "Rucket ÷ that peer": ratios[fastest],
+            }
+        )
+    names = " and ".join(filter(None, (", ".join(peers[:-1]), peers[-1])))
+    text = _HEADLINE_TEXT.format(cores=report.machine["cores"], peers=names)
+    return f"{text}\n\n{markdown_table(table_of('', rows))}"
 
 
 def find_block(page: str, name: str) -> re.Match[str]:

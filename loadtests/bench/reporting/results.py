@@ -49,31 +49,12 @@ class Run:
     other_cores: float
 
 
-def combine(title: str, parts: Sequence[Result]) -> Result:
-    """Join the results of a benchmark's parts. The whole passes if every judged part passes."""
-    judged = [part.verdict for part in parts if part.verdict.passed is not None]
-    verdict = Verdict(all(v.passed for v in judged), " ".join(v.sentence for v in judged))
-    return Result(
-        title,
-        [block for part in parts for block in part.blocks],
-        verdict if judged else NO_TARGET,
-        [table for part in parts for table in part.published or part.tables],
-        {name: value for part in parts for name, value in part.data.items()},
-        max(part.exit_code for part in parts),
-    )
-
-
 def series_of(
     name: str, points: Iterable[tuple[float, float]], style: SeriesStyle = SeriesStyle.LINE
 ) -> Series:
     """Build a chart's series from (x, y) pairs."""
     listed = list(points)
     return Series(name, tuple(x for x, _ in listed), tuple(y for _, y in listed), style)
-
-
-def first_columns(table: Table, count: int) -> Table:
-    """Return a table without the columns that only the full report needs."""
-    return Table(table.title, table.columns[:count], tuple(row[:count] for row in table.rows))
 
 
 def table_of(title: str, rows: Iterable[Mapping[str, Cell]], failed: Iterable[bool] = ()) -> Table:

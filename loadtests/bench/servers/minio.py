@@ -1,15 +1,12 @@
-"""Runs MinIO as a single server, as a distributed deployment or as replicating sites."""
+"""Runs MinIO as a single server or as a distributed deployment."""
 
 import secrets
-import subprocess
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.servers.deployment import (
     LOOPBACK,
-    READY_TIMEOUT_S,
     Deployment,
     Server,
     create_certificate,
@@ -18,7 +15,6 @@ from loadtests.bench.servers.deployment import (
 from rucket_platform.substrates.ports import find_free
 
 PARITY_COUNT = 2
-JOIN_TRIES = 5
 
 
 class Minio(Deployment):
@@ -74,38 +70,3 @@ class Minio(Deployment):
         # With this query, a node is ready only if the other nodes have a write quorum without it.
         query = "?maintenance=true" if node_count > 1 else ""
         super().__init__(endpoint, servers, f"/minio/health/cluster{query}")
-
-
-def enable_site_replication(
-    mc: Path, sites: Sequence[Deployment], hosts: Sequence[str] = ()
-) -> None:
-    """Connect running sites that have the same root credentials.
-
-    Args:
-        hosts: The address at which the other sites reach each site. The default is loopback.
-
-    Raises:
-        EndpointError: `mc` reported an error.
-    """
-    environment = {"HOME": str(sites[0].servers[0].home)}
-    aliases = {f"site{number}": site.endpoint for number, site in enumerate(sites)}
-    for number, (alias, site) in enumerate(aliases.items()):
-        authority = f"{hosts[number]}:{site.port}" if hosts else site.authority
-        address = f"{site.access_key}:{site.secret_key}@{authority}"
-        environment[f"MC_HOST_{alias}"] = f"http://{address}"
-    output = ""
-    # A new site rejects this command for a moment after it reports ready.
-    for _ in range(JOIN_TRIES):
-        result = subprocess.run(
-            [mc.absolute(), "--quiet", "--json", "admin", "replicate", "add", *aliases],
-            capture_output=True,
-            text=True,
-            env=environment,
-            timeout=READY_TIMEOUT_S,
-            check=False,
-        )
-        if result.returncode == 0:
-            return
-        output = (result.stdout + result.stderr).strip()
-        time.sleep(1)
-    raise EndpointError(f"cannot set up MinIO's site replication: {output}")

@@ -1,14 +1,15 @@
 """Runs Rucket or MinIO on given disks, both with MinIO's command line and their default parity."""
 
+import argparse
 import os
+import re
 import secrets
-import subprocess
-import time
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, override
+from typing import override
 
-from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.servers.deployment import (
     LOOPBACK,
     Deployment,
@@ -16,13 +17,58 @@ from loadtests.bench.servers.deployment import (
     create_certificate,
     create_homes,
 )
-from rucket_platform.clients.admin import AdminClient
-from rucket_platform.clients.connection import Connection
 from rucket_platform.installation import scripts_directory
 from rucket_platform.substrates.ports import find_free
 
-SCRUB_TIMEOUT_S = 3600.0
-_UNLIMITED_BYTES_PER_S = 1 << 40
+_PREALLOCATED_BYTES_MIN = 16 * 1024 * 1024
+"""Every file of an object is smaller."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The number of nodes, and the number of disks in each node."""
+
+    node_count: int
+    disk_count: int
+
+    def __str__(self) -> str:
+        return f"{self.node_count}x{self.disk_count}"
+
+    def directories(self, folder: Path) -> list[list[Path]]:
+        """Return the paths of each node's disks."""
+        return [
+            [folder / f"node{node}-disk{disk}" for disk in range(1, self.disk_count + 1)]
+            for node in range(1, self.node_count + 1)
+        ]
+
+
+def parse_layouts(text: str) -> list[Layout]:
+    """Parse a list such as ``1x4,3x4``."""
+    layouts = []
+    for word in text.split(","):
+        found = re.fullmatch(r"([13-9])x([1-9]|1[0-6])", word)
+        if found is None or int(found[1]) * int(found[2]) < 4:
+            raise argparse.ArgumentTypeError(
+                f"{word!r} is not a layout. Use NODESxDISKS with 1 or 3 to 9 nodes, up to 16 disks "
+                "per node, and at least 4 disks in total, such as 1x4 or 3x4"
+            )
+        layouts.append(Layout(int(found[1]), int(found[2])))
+    return layouts
+
+
+def used_bytes(path: Path) -> int:
+    """Return the allocated bytes of a file or directory, without a large file's unwritten end.
+
+    Rucket preallocates a few segments and log files, which later writes fill. That space does not
+    grow with the number of objects, but it would dominate a short run.
+    """
+    try:
+        status = path.lstat()
+        if status.st_size < _PREALLOCATED_BYTES_MIN:
+            return 512 * status.st_blocks
+        return min(512 * status.st_blocks, len(path.read_bytes().rstrip(b"\0")))
+    except FileNotFoundError:
+        return 0
 
 
 class OnDisks(Deployment):
@@ -68,9 +114,9 @@ class OnDisks(Deployment):
         query = "?maintenance=true" if len(disks) > 1 else ""
         super().__init__(endpoint, servers, f"/minio/health/cluster{query}")
 
-    def scrub(self) -> float:
-        """Verify all stored data as fast as possible, and return the elapsed seconds."""
-        raise NotImplementedError
+    def used_bytes(self) -> int:
+        """Return the space that the store uses on all of its disks."""
+        return sum(used_bytes(path) for disk in self.disks for path in disk.rglob("*"))
 
     def _variables(self, address: str) -> Mapping[str, str]:
         raise NotImplementedError
@@ -95,45 +141,17 @@ class RucketOnDisks(OnDisks):
         super().__init__(name, folder, disks, program, prefix, uses_tls=uses_tls)
 
     @override
-    def scrub(self) -> float:
-        endpoint = self.endpoint
-        admin = AdminClient(
-            Connection(endpoint.url, endpoint.region, endpoint.access_key, endpoint.secret_key)
-        )
-
-        def is_resting(since_ms: float) -> bool:
-            nodes: dict[str, list[dict[str, Any]] | None] = admin.document("/_admin/v1/jobs")[
-                "nodes"
-            ]
-            return all(
-                any(
-                    job["name"] == "scrub"
-                    and job["progress"] == 1
-                    and (job["last_success_ms"] or 0) >= since_ms
-                    for job in jobs or ()
-                )
-                for jobs in nodes.values()
-            )
-
-        self.wait_until(lambda: is_resting(0), "finish its first scrub", SCRUB_TIMEOUT_S)
-        started_ms, started_s = 1000 * time.time(), time.monotonic()
-        admin.start_job("scrub")
-        self.wait_until(lambda: is_resting(started_ms), "finish the scrub", SCRUB_TIMEOUT_S)
-        return time.monotonic() - started_s
-
-    @override
     def _variables(self, address: str) -> Mapping[str, str]:
         return {
             "RUCKET__METRICS__PORT": str(find_free(LOOPBACK, 1)[0]),
             "RUCKET__STORAGE__ASSUME_SEPARATE_DISKS": "true",
-            "RUCKET__STORAGE__SCRUB__MAX_BYTES_PER_S": str(_UNLIMITED_BYTES_PER_S),
             **{name: value for name, value in os.environ.items() if name.startswith("RUCKET__")},
             **self._given,
         }
 
 
 class MinioOnDisks(OnDisks):
-    """MinIO. `mc` is its client, which only `scrub` needs."""
+    """MinIO."""
 
     def __init__(
         self,
@@ -142,32 +160,9 @@ class MinioOnDisks(OnDisks):
         prefix: Sequence[str] = (),
         *,
         program: Path,
-        mc: Path | None = None,
         uses_tls: bool = False,
     ) -> None:
-        self._mc = mc
         super().__init__("MinIO", folder, disks, program, prefix, uses_tls=uses_tls)
-
-    @override
-    def scrub(self) -> float:
-        assert self._mc is not None, "the benchmark requires --mc for hard disks"
-        endpoint = self.endpoint
-        url = f"http://{endpoint.access_key}:{endpoint.secret_key}@{endpoint.authority}"
-        arguments = ("--json", "admin", "heal", "--recursive", "--scan", "deep", "--force")
-        started_s = time.monotonic()
-        result = subprocess.run(
-            [self._mc.absolute(), *arguments, f"store/{self.store.bucket}"],
-            capture_output=True,
-            text=True,
-            env={"HOME": str(self.servers[0].home), "MC_HOST_store": url},
-            timeout=SCRUB_TIMEOUT_S,
-            check=False,
-        )
-        if result.returncode != 0:
-            raise EndpointError(
-                f"MinIO's deep scan failed: {(result.stdout + result.stderr)[-500:]}"
-            )
-        return time.monotonic() - started_s
 
     @override
     def _variables(self, address: str) -> Mapping[str, str]:

@@ -1,4 +1,4 @@
-"""Runs Rucket as a single server, as a cluster or as two regions."""
+"""Runs Rucket as a single server or as a cluster."""
 
 import os
 import re
@@ -21,21 +21,17 @@ from loadtests.bench.servers.deployment import (
     create_homes,
 )
 from rucket_platform.clients.admin import AdminClient, MemberRecord
-from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.installation import scripts_directory
 from rucket_platform.settings_file.server_config import ServerSettings, render
-from rucket_platform.substrates.ports import find_free, find_free_pairs
+from rucket_platform.substrates.ports import find_free_pairs
 from rucket_platform.topology import SettingValue
 
 LEADER, FOLLOWER = "leader", "follower"
-REGIONS = ("eu-central-1", "us-east-1")
 CAUGHT_UP_TIMEOUT_S = 600.0
 METRICS_TIMEOUT_S = 60.0  # Allows for a node with a small share of a core.
 
 Settings = Mapping[str, Mapping[str, SettingValue]]
-
-UNENCRYPTED_BULK_DATA: Settings = {"cluster": {"encrypt_bulk_data": False}}
 
 
 class Rucket(Deployment):
@@ -99,11 +95,7 @@ class Rucket(Deployment):
 
     def admin(self, number: int = 0) -> AdminClient:
         """Return a client for a node's admin API."""
-        node = self.endpoint.node(number)
-        ca = node.ca_file.read_text() if node.ca_file else None
-        return AdminClient(
-            Connection(node.url, node.region, node.access_key, node.secret_key, authority=ca)
-        )
+        return AdminClient(self.endpoint.node(number).connection())
 
     def metrics(self, number: int = 0) -> str:
         """Return a node's metrics for `metric_total`, or an empty string if it does not respond."""
@@ -145,18 +137,6 @@ class Rucket(Deployment):
                 if any(member.role == LEADER for member in members):
                     return members
         return ()
-
-
-def rucket_regions(folder: Path, name: str, program: Path | None = None) -> list[Rucket]:
-    """Return two single servers that replicate to each other once they are started."""
-    ports = zip(REGIONS, find_free(LOOPBACK, len(REGIONS)), strict=True)
-    addresses = [f"{region}={LOOPBACK}:{port}" for region, port in ports]
-    settings: Settings = {"geo": {"regions": addresses, "secret": secrets.token_hex(32)}}
-    key = secrets.token_hex(20)
-    return [
-        Rucket(folder, name=name, program=program, settings=settings, region=each, secret_key=key)
-        for each in REGIONS
-    ]
 
 
 def metric_total(metrics: str, name: str) -> float | None:

@@ -1,14 +1,22 @@
 """Runs SeaweedFS for comparison, with all of its services in one process."""
 
 import json
+import re
 import secrets
+import subprocess
 from pathlib import Path
 from typing import override
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from loadtests.bench.clients.endpoints import Endpoint, EndpointError
-from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
+from loadtests.bench.servers.deployment import (
+    LOOPBACK,
+    READY_TIMEOUT_S,
+    Deployment,
+    Server,
+    create_homes,
+)
 from rucket_platform.substrates.ports import find_free
 
 PORT_FLAGS = [
@@ -19,9 +27,16 @@ PORT_FLAGS = [
 
 
 class SeaweedFs(Deployment):
-    """SeaweedFS, which does not sync its writes by default."""
+    """SeaweedFS, which does not sync its writes by default.
 
-    def __init__(self, folder: Path, *, program: Path, name: str = "SeaweedFS") -> None:
+    Args:
+        syncs: Whether to request syncs of object data. Version 4.18 accepts that setting, but
+            ignores it for uploads through S3.
+    """
+
+    def __init__(
+        self, folder: Path, *, program: Path, name: str = "SeaweedFS", syncs: bool = False
+    ) -> None:
         (home,), ports = create_homes(folder, 1), find_free(LOOPBACK, len(PORT_FLAGS))
         endpoint = Endpoint(name, LOOPBACK, ports[0], "bench", secrets.token_hex(16))
         account = {"id": "bench", "displayName": "bench"}
@@ -43,11 +58,28 @@ class SeaweedFs(Deployment):
             *("-volume.max=2000", "-master.volumeSizeLimitMB=256"),
             *(f"{flag}={port}" for flag, port in zip(PORT_FLAGS, ports, strict=True)),
         ]
+        self._shell = [command[0], "shell", f"-master={LOOPBACK}:{ports[2]}.{ports[3]}"]
+        self._syncs = syncs
         super().__init__(endpoint, [Server(command, home)], "/healthz")
 
     @override
     def configure(self) -> None:
         self.wait_until(self._accepts_writes, "accept a write")
+        if self._syncs:
+            self.wait_until(self._enables_syncs, "accept the setting for syncs")
+
+    def _enables_syncs(self) -> bool:
+        done = subprocess.run(
+            self._shell,
+            input="fs.configure -locationPrefix=/buckets/ -fsync -volumeGrowthCount=2 -apply\n",
+            capture_output=True,
+            text=True,
+            cwd=self.servers[0].home,
+            env={"HOME": str(self.servers[0].home)},
+            timeout=READY_TIMEOUT_S,
+            check=False,
+        )
+        return bool(re.search(r'"fsync":\s+true', done.stdout))
 
     def _accepts_writes(self) -> bool:
         """Whether the volume server has registered, which the health check does not wait for."""

@@ -2,10 +2,9 @@
 
 from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.clients.http_load import Request
-from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD
 from loadtests.bench.clients.store import Store
-from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.servers.rucket import metric_total
+from loadtests.generator.signing import UNSIGNED_PAYLOAD
 from rucket.runtime.system import SystemClock
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
@@ -26,23 +25,18 @@ class Node:
         self._store = Store(Endpoint("Rucket", *server.address, *keys))
 
     def send(self, method, paths, status=200, body=b"", details=lambda _: {}):
-        """Sends a request for each path over 16 connections. Returns seconds and CPU seconds.
+        """Sends a request for each path over 16 connections.
 
         Args:
             details: Returns the `query` and `headers` of a request, given its number.
         """
-        sign = self._store.signer().head
+        sign = self._store.endpoint.signer().head
         options = {"body_sha256": UNSIGNED_PAYLOAD, "body_size": len(body)}
         requests = [
             Request(method, sign(method, path, **options, **details(number)), body, status)
             for number, path in enumerate(paths)
         ]
-        began_cpu_s = self.cpu_s()
-        return self._store.send_all(requests), self.cpu_s() - began_cpu_s
-
-    def cpu_s(self):
-        """Returns the CPU time that the server's processes have used."""
-        return ProcessTree(self.server.pid).cpu_s()
+        self._store.send_all(requests)
 
     def metric(self, name):
         """Returns the sum of a metric's series, or None."""

@@ -5,7 +5,6 @@ with default settings then collects the garbage and compacts the segments.
 """
 
 import asyncio
-import time
 from dataclasses import dataclass
 
 from rucket.model.records import Content, Extent, ObjectMetadata
@@ -48,7 +47,7 @@ class Shape:
         return [f"/{PLAIN}/{key_of(each // 5 * 10 + 5 + each % 5)}" for each in tens]
 
 
-def fill(server, shape, *, is_aged=True):
+def fill(server, shape):
     """Writes the objects into a stopped server, and leaves `garbage` and `compaction` paused."""
     with server:
         node = Node(server)
@@ -57,15 +56,13 @@ def fill(server, shape, *, is_aged=True):
         status = {"Status": "Enabled"}
         node.s3.put_bucket_versioning(Bucket=VERSIONED, VersioningConfiguration=status)
         node.pause("garbage", "compaction", "scrub")
-    asyncio.run(_write(server.directory, shape, is_aged=is_aged))
+    asyncio.run(_write(server.directory, shape))
 
 
 def age(node, shape):
-    """Lets a filled server collect and compact. Returns the seconds that each job took."""
-    began_s = time.perf_counter()
+    """Lets a filled server collect and compact."""
     node.pause("garbage", is_paused=False)
     wait_until(lambda: node.done_count("garbage") >= shape.count // 2, "all is collected", WAIT_S)
-    collected_s = time.perf_counter()
     node.pause("compaction", is_paused=False)
 
     def is_compacted():
@@ -74,19 +71,15 @@ def age(node, shape):
         return freed_bytes and dead_bytes is not None and dead_bytes < freed_bytes / 10
 
     wait_until(is_compacted, "the segments are compacted", WAIT_S, 1.0)
-    times_s = collected_s - began_s, time.perf_counter() - collected_s
     node.s3.put_object(Bucket=PLAIN, Key=ONE_PART, Body=bytes(PART_SIZE_BYTES))
     node.put_parts(PLAIN, MANY_PARTS, ONE_PART, shape.part_count)
-    return times_s
 
 
-async def _write(directory, shape, *, is_aged):
+async def _write(directory, shape):
     packed = {"segment_size_bytes": shape.segment_size_bytes}
     async with running_server(directory, shape.count, None, packed=packed) as server:
         plain, versioned = [await server.create_bucket(name) for name in (PLAIN, VERSIONED)]
         await _put(server, plain, range(shape.count))
-        if not is_aged:
-            return
         await _put(server, plain, range(4, shape.count, 10))
         for first in range(4):
             await _delete(server, plain, range(first, shape.count, 10))

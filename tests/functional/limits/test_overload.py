@@ -182,7 +182,7 @@ def test_connections_too_many_are_told_so(server: RucketProcess) -> None:
 def test_ten_times_too_many_clients_are_either_served_or_asked_to_slow_down(
     busy_server: RucketProcess,
 ) -> None:
-    """Memory stays bounded, and the server recovers. `make bench-overload` measures the rate."""
+    """Memory stays bounded, and the server recovers."""
     expect = "expect: 100-continue\r\n"
     puts = [
         (head_bytes(busy_server, "PUT", f"/bucket/{n}", BODY, expect), BODY)

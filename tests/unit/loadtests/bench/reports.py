@@ -6,7 +6,7 @@ from io import StringIO
 from loadtests.bench.reporting.rendering import print_result, write_report
 from loadtests.bench.reporting.results import Run
 
-RUN = Run("python -m loadtests.bench", "2026-01-02 03:04 UTC", "abc1234", {"cores": "2"}, 0.25)
+RUN = Run("python -m loadtests.bench.warp", "2026-01-02 03:04 UTC", "abc1234", {"cores": "2"}, 0.25)
 
 
 def render(result, folder, name):

@@ -89,7 +89,6 @@ def test_no_code_reads_a_listing_without_the_checks() -> None:
         "chaos/execution.py",  # checks only that the server responds
         "conformance/configuration.py",  # reads only the owner
         "loadtests/bench/fixture_session.py",  # times single requests
-        "loadtests/bench/regions/distance.py",  # checks only whether a key is accepted
         "platform/rucket_platform/targets/reachability.py",  # checks only for access
         "platform/rucket_platform/verify/kit_checks.py",  # checks only that the server responds
         "platform/rucket_platform/verify/node_checks.py",  # checks only that the server responds

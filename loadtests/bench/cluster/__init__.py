@@ -1,1 +1,0 @@
-"""The cluster benchmark: failover time, repair after a node loss, and throughput."""

@@ -1,1 +1,0 @@
-"""Measures the limits that the machine and the client put on a result."""

@@ -124,7 +124,7 @@ class _Gate:
         store = _arguments(given, *_STORE_OPTIONS, "bucket", "prefix")
         measure = partial(load.run_load, planned, given.baseline.parent, store, self._progress)
         if not self._records:
-            return load.measured_and_judged(planned, measure)
+            return [*load.measured_and_judged(planned, measure), load.tolerance_result(planned)]
         if (own := load.own_result(run := measure())).status is not Status.PASSED:
             return [own]
         self._update(load=(recorded := load.recorded(planned, run)))

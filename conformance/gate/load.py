@@ -69,7 +69,7 @@ def run_load(load: Load, directory: Path, store: Sequence[str], progress: Progre
     arguments = [f"--{name}={value}" for name, value in values.items() if value is not None]
     with (
         tempfile.TemporaryDirectory(prefix="rucket-gate-") as folder,
-        progress.step("measuring the load", typical_duration=f"{load.duration_s + 10} s"),
+        progress.step("measuring the load", typical_duration=f"over {load.duration_s} s"),
     ):
         report, log = Path(folder, "report"), Path(folder, "log")
         command = [sys.executable, "-P", "-m", "rucket_platform.ctl", "load", "run", *store]
@@ -129,9 +129,11 @@ def tolerance_result(load: Load) -> Result:
     if load.noise_percent > (load.tolerance_percent or TOLERANCE_PERCENT):
         status = Status.WARNING
         if load.tolerance < load.noise_percent:
-            text += f" The load was too noisy to meet less than {load.noise_percent:g}% reliably."
+            text += (
+                f" The recording was too noisy to meet less than {load.noise_percent:g}% reliably."
+            )
         else:
-            text += " The load was too noisy for a smaller tolerance."
+            text += " The recording was too noisy for a smaller tolerance."
         text += " Record a longer load, or use a quieter machine."
     return Result(Area.LOAD, "", "Tolerance", Evidence(text, status))
 

@@ -33,6 +33,7 @@ class Signer:
 
     def __init__(self, keys: Any, region: str, now: datetime, flaw: str) -> None:
         self.now, self.flaw, self.secret, self.token = now, flaw, keys.secret_key, keys.token
+        self.second = now.replace(microsecond=0)
         self.access_key, self.region, self.hosted_bucket = keys.access_key, region, ""
         if flaw == "unknown-key":
             self.access_key, self.token = "AKIAIOSFODNN7EXAMPLE", None
@@ -42,8 +43,14 @@ class Signer:
 
     def start(self, offset_s: int) -> None:
         """Date the request relative to the current time."""
-        self.stamp = f"{self.now + timedelta(seconds=offset_s):%Y%m%dT%H%M%SZ}"
+        self.stamp = self.stamp_of(self.second, offset_s)
         self.scope = f"{self.stamp[:8]}/{self.region}/s3/aws4_request"
+
+    @staticmethod
+    @functools.lru_cache
+    def stamp_of(second: datetime, offset_s: int) -> str:
+        """Format a time, which takes longer than a signature."""
+        return f"{second + timedelta(seconds=offset_s):%Y%m%dT%H%M%SZ}"
 
     def sign(self, text: str) -> str:
         """Return the signature of a string."""
@@ -63,7 +70,7 @@ class Signer:
     def sign_request(self, request: Any, names: list[str], payload: str) -> str:
         """Return the signature of a request, or of a request that differs by the flaw."""
         url, method = urlsplit(request.url), request.method
-        pairs = sorted(parse_qsl(url.query, keep_blank_values=True))
+        pairs = sorted(parse_qsl(url.query, keep_blank_values=True)) if url.query else []
         if self.flaw == "other-method":
             method = "PUT" if method in {"GET", "HEAD"} else "GET"
         if self.flaw == "added-query":
@@ -72,7 +79,7 @@ class Signer:
         headers = {**request.headers}
         headers["host"] = "x" * (self.flaw == "other-host") + headers["host"]
         lines = [f"{name}:{' '.join(headers[name].split())}" for name in names]
-        query = urlencode(pairs, quote_via=quote)
+        query = urlencode(pairs, quote_via=quote) if pairs else ""
         text = "\n".join([method, path, query, *lines, "", ";".join(names), payload])
         if self.flaw in {"other-header", "unsigned-header"}:
             request.headers["x-amz-meta-color"] = "altered"

@@ -12,6 +12,7 @@ import select
 import socket
 import threading
 import time
+from functools import lru_cache
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
 from types import SimpleNamespace
@@ -123,9 +124,9 @@ def _read_plain_reply(stream: BufferedReader, method: str) -> Reply | None:
     """Read a response with ordinary headers and a small body. Otherwise, consume nothing."""
     if not (head := _PLAIN_RESPONSE.match(stream.peek())):
         return None
-    status, lines = int(head[1]), head[2].decode().split("\r\n")[:-1]
-    fields = (line.partition(":") for line in lines)
-    headers = _joined([(name, value.lstrip(" \t")) for name, _, value in fields])
+    status, fields = int(head[1]), [*map(_field, head[2].split(b"\r\n")[:-1])]
+    if len(headers := dict(fields)) < len(fields):
+        headers = _joined(fields)
     has_body = method != "HEAD" and status not in _WITHOUT_BODY
     length = headers.get("content-length", "") if has_body else "0"
     is_persistent = headers.get("connection", "keep-alive").lower() == "keep-alive"
@@ -137,6 +138,13 @@ def _read_plain_reply(stream: BufferedReader, method: str) -> Reply | None:
     if len(body := stream.read(int(length))) < int(length):
         raise IncompleteRead(body)
     return Reply(status, headers, body)
+
+
+@lru_cache(maxsize=256)
+def _field(line: bytes) -> tuple[str, str]:
+    """Split a header. Most headers recur in every response."""
+    name, _, value = line.decode().partition(":")
+    return name.lower(), value.lstrip(" \t")
 
 
 def _joined(headers: Iterable[tuple[str, str]]) -> dict[str, str]:

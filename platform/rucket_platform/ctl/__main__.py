@@ -18,7 +18,7 @@ from rucket_platform.installation import shell_name
 from rucket_platform.invocation import COMMAND_VARIABLE
 from rucket_platform.resources import product_version, resource
 from rucket_platform.terminal_text import escaping_output
-from rucket_platform.tools.startup import defer_imports
+from rucket_platform.tools.startup import defer_imports, trim_process
 
 _EXIT_USAGE = 2
 _HELP_WIDTH = 80
@@ -101,6 +101,8 @@ def _main_of_process() -> int:
     if sys.argv[1:2] and sys.argv[1] in _QUICK_COMMANDS:
         defer_imports()
         gc.disable()
+    elif sys.argv[1:2] == ["verify"]:
+        trim_process()
     return main()
 
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from http import HTTPStatus
 from itertools import cycle
 from typing import TYPE_CHECKING, Any
@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote_plus, urlencode
 
 from botocore.awsrequest import AWSPreparedRequest
 from botocore.credentials import Credentials
-from botocore.parsers import ResponseParserError, ResponseParserFactory
+from botocore.parsers import ResponseParserError, RestXMLParser
 from botocore.serialize import create_serializer
 from botocore.session import Session
 
@@ -126,9 +126,7 @@ class Client:
         self._slots = _Slots(_CONNECTION_COUNT)
         self._service = service_model()
         self._serializer = create_serializer("rest-xml", include_validation=False)
-        factory = ResponseParserFactory()
-        factory.set_parser_defaults(timestamp_parser=_parse_time)
-        self._parser: Any = factory.create_parser("rest-xml")
+        self._parser: Any = _Parser(timestamp_parser=_parse_time)
         self._clock_offset: timedelta | None = None
 
     def now(self) -> datetime:
@@ -288,6 +286,34 @@ class _Headers(dict[str, str]):
         return self[name.lower()]
 
 
+class _Parser(RestXMLParser):
+    """botocore's parser, without the work that is the same for every response."""
+
+    def _parse_non_payload_attrs(self, response: Any, shape: Any, members: Any, fields: Any) -> Any:
+        """Skip the headers that are absent. GetObject has about forty optional headers."""
+        received = response["headers"].keys()
+        present = {
+            name: members[name]
+            for name, header in _header_names(shape)
+            if not header or header in received
+        }
+        return super()._parse_non_payload_attrs(response, shape, present, fields)  # type: ignore[misc]
+
+    def _node_tag(self, node: Any) -> Any:
+        return node.tag.rpartition("}")[2]
+
+
+@cache
+def _header_names(shape: Any) -> list[tuple[str, str]]:
+    """Return each member outside the body, with its lowercase header if it is a single header."""
+    return [
+        (name, one.serialization.get("name", name).lower() if place == "header" else "")
+        for name, one in shape.members.items()
+        if (place := one.serialization.get("location"))
+    ]
+
+
+@lru_cache(maxsize=256)
 def _parse_time(text: str) -> datetime:
     """Parse only the two formats of S3, because stricter SDKs reject any other format."""
     if _HTTP_DATE.fullmatch(text):

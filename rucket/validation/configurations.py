@@ -5,6 +5,7 @@ Source: S3 API Reference, and S3 User Guide, "Elements of a CORS configuration".
 
 from __future__ import annotations
 
+import string
 import unicodedata
 from typing import TYPE_CHECKING
 
@@ -31,7 +32,7 @@ BUCKET_TAGS_MAX = 50
 OBJECT_TAGS_MAX = 10
 _TAG_KEY_LENGTH_MAX = 128
 _TAG_VALUE_LENGTH_MAX = 256
-_TAG_PUNCTUATION = frozenset("_.:/=+-@")
+_COMMON_TAG_CHARACTERS = frozenset(f"{string.ascii_letters}{string.digits} _.:/=+-@")
 _TAG_CHARACTERS = "characters, which may be letters, digits, spaces and _.:/=+-@"
 _TOO_MANY_WILDCARDS = "the value has too many '*' wildcards (the limit is 1)"
 _CORS_METHODS = ("GET", "PUT", "POST", "DELETE", "HEAD")
@@ -81,10 +82,8 @@ def _is_tag_text(text: str) -> bool:
     These are Unicode letters, marks, digits, spaces and some punctuation. Commas are rejected,
     because they suggest a wrongly formatted tag list.
     """
-    return text.isalnum() or all(
-        character in _TAG_PUNCTUATION or unicodedata.category(character)[0] in "LMNZ"
-        for character in text
-    )
+    others = set(text) - _COMMON_TAG_CHARACTERS
+    return not others or all(unicodedata.category(each)[0] in "LMNZ" for each in others)
 
 
 def check_cors_rules(cors: CorsConfiguration) -> CorsConfiguration:

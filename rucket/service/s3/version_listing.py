@@ -9,7 +9,6 @@ Source: S3 API Reference, ListObjectVersions.
 
 from __future__ import annotations
 
-import heapq
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -19,7 +18,6 @@ from rucket.service.index_prefetch import read_index
 from rucket.state.rows import (
     OBJECT,
     bucket_prefix,
-    decode_ordered,
     ordered,
     prefix_end,
     version_row_key,
@@ -37,6 +35,7 @@ _INITIAL_SLICE_ROWS = 32
 _SLICE_GROWTH = 4
 _KEY_START = len(bucket_prefix(0))
 _END = ordered("")
+_UNESCAPE = ordered("\0")[: -len(_END)], b"\0"
 BEFORE_ALL = VersionName(2**64 - 1, b"")
 """A version marker that is newer than every version of a key."""
 
@@ -167,26 +166,23 @@ class _Scan:
 
     def _merge(self, current: list[Row], noncurrent: list[Row], limit: int) -> None:
         """Adds the rows of two slices, each of which is complete unless it has `limit` rows."""
-        # Stop at the end of a full slice, because that table may have more rows that sort first.
-        ends = [
-            key
-            for key, is_full in (
-                (_key_bytes(current[-1][0]) if current else b"", len(current) == limit),
+        # Each row becomes its object's key, a flag that sorts the current version first, its row
+        # key and its value. Comprehensions avoid a call per row.
+        slices = (
+            [(key[_KEY_START:], False, key, value) for key, value in current],
+            [
                 (
-                    _key_bytes_of_version(noncurrent[-1][0]) if noncurrent else b"",
-                    len(noncurrent) == limit,
-                ),
-            )
-            if is_full
-        ]
-        end = min(ends) if ends else None
-        for key, _, _, value in heapq.merge(
-            ((_key_bytes(row_key), False, row_key, value) for row_key, value in current),
-            (
-                (_key_bytes_of_version(row_key), True, row_key, value)
-                for row_key, value in noncurrent
-            ),
-        ):
+                    key[_KEY_START : key.index(_END, _KEY_START)].replace(*_UNESCAPE),
+                    True,
+                    key,
+                    value,
+                )
+                for key, value in noncurrent
+            ],
+        )
+        # Stop at the end of a full slice, because that table may have more rows that sort first.
+        end = min((rows[-1][0] for rows in slices if len(rows) == limit), default=None)
+        for key, _, _, value in sorted(slices[0] + slices[1]):
             if end is not None and key > end:
                 return
             if not self._add_row(key, value):
@@ -215,7 +211,7 @@ class _Scan:
         page = self._page
         if self._query.latest_only and key == self._last_key:
             return True
-        group = self._group(key)
+        group = self._group(key) if self._delimiter else None
         if group is not None and group == self._last_group:
             return True
         if len(page.entries) == self._query.limit:
@@ -227,7 +223,7 @@ class _Scan:
             self._skip_group(group)
             return True
         page.entries.append(
-            ListedVersion(key.decode(), OBJECT.decode(value), is_latest=key != self._last_key)
+            ListedVersion(key.decode(), OBJECT.decode(value), key != self._last_key)
         )
         self._last_key = key
         return True
@@ -258,11 +254,3 @@ class _Scan:
 def _escaped(text: bytes) -> bytes:
     """Encodes an object key prefix as it appears in OBJECT_VERSIONS row keys."""
     return ordered(text.decode())[: -len(_END)]
-
-
-def _key_bytes(row_key: bytes) -> bytes:
-    return row_key[_KEY_START:]
-
-
-def _key_bytes_of_version(row_key: bytes) -> bytes:
-    return decode_ordered(row_key, _KEY_START)[0].encode()

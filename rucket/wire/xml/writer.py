@@ -175,7 +175,7 @@ def write_list_versions(
     page: VersionPage,
     owners: Owners,
     version_id_marker: str = "",
-    restore_element: Callable[[ObjectMetadata], str] = lambda _: "",
+    restore_element: Callable[[ObjectMetadata], str] | None = None,
     *,
     url_encoded: bool,
     metadata_elements: Sequence[str] = (),
@@ -186,11 +186,8 @@ def write_list_versions(
         metadata_elements: additional elements for each version, in the order of the page.
     """
     encode = _key_encoder(url_encoded)
-    versions = [
-        _version(entry, owners, encode, restore_element)
-        for entry in page.entries
-        if not isinstance(entry, str)
-    ]
+    listed = [entry for entry in page.entries if not isinstance(entry, str)]
+    versions = _versions(listed, owners, encode, restore_element)
     for index, elements in enumerate(metadata_elements):
         versions[index] = versions[index].replace("</Version>", f"{elements}</Version>")
     return document(
@@ -344,7 +341,7 @@ def _element_if_nonempty(name: str, value: str, encode: Encode = escape) -> str:
 
 def _last_modified(metadata: ObjectMetadata) -> str:
     """Formats a version's date. An imported version keeps the milliseconds of its source."""
-    if imported_ids.is_imported(metadata.version_id):
+    if len(metadata.version_id) > IMPORTED_ID_BYTES_MIN:
         return format_exact_iso8601(imported_ids.modified_ms(metadata))
     return format_iso8601_second(metadata.hlc // _HLC_SECOND)
 
@@ -399,13 +396,6 @@ def _encoded_keys(keys: Sequence[str], encode: Encode) -> Sequence[str]:
     return uri_encode_keys(keys) if encode is _url_encode else [encode(key) for key in keys]
 
 
-def _checksum_elements(checksum: Checksum | None) -> str:
-    """Renders the checksum algorithm and type of a listing entry. Listings do not include the
-    checksum value.
-    """
-    return "" if checksum is None else _algorithm_and_type(checksum.algorithm, checksum.type)
-
-
 @lru_cache(maxsize=32)
 def _algorithm_and_type(algorithm: str, kind: str) -> str:
     return f"<ChecksumAlgorithm>{algorithm}</ChecksumAlgorithm><ChecksumType>{kind}</ChecksumType>"
@@ -429,27 +419,36 @@ def _next_markers(last: ListedVersion | str, encode: Encode) -> str:
     )
 
 
-def _version(
-    entry: ListedVersion,
+def _versions(
+    entries: Sequence[ListedVersion],
     owners: Owners,
     encode: Encode,
-    restore_element: Callable[[ObjectMetadata], str],
-) -> str:
-    metadata = entry.metadata
-    owner = _owner("Owner", metadata.owner_id, owners)
-    head = (
-        f"<Key>{encode(entry.key)}</Key><VersionId>{version_id_of(metadata)}</VersionId>"
-        f"{boolean_element('IsLatest', entry.is_latest)}"
-        f"<LastModified>{_last_modified(metadata)}</LastModified>"
-    )
-    if metadata.is_delete_marker:
-        return f"<DeleteMarker>{head}{owner}</DeleteMarker>"
-    return (
-        f"<Version>{head}<ETag>&quot;{escape(metadata.etag)}&quot;</ETag>"
-        f"{_checksum_elements(metadata.checksum)}<Size>{metadata.size_bytes}</Size>{owner}"
-        f"<StorageClass>{metadata.storage_class}</StorageClass>{restore_element(metadata)}"
-        "</Version>"
-    )
+    restore_element: Callable[[ObjectMetadata], str] | None,
+) -> list[str]:
+    """Renders versions and delete markers in a single pass, like `_contents`."""
+    owner_elements = {owner_id: _owner("Owner", owner_id, owners) for owner_id in owners}
+    keys = _encoded_keys([entry.key for entry in entries], encode)
+    etags = _encoded_keys([entry.metadata.etag for entry in entries], escape)
+    rendered = []
+    for key, etag, (_, metadata, is_latest) in zip(keys, etags, entries, strict=True):
+        owner = owner_elements.get(metadata.owner_id, "")
+        head = (
+            f"<Key>{key}</Key><VersionId>{version_id_of(metadata)}</VersionId>"
+            f"<IsLatest>{'true' if is_latest else 'false'}</IsLatest>"
+            f"<LastModified>{_last_modified(metadata)}</LastModified>"
+        )
+        if metadata.is_delete_marker:
+            rendered.append(f"<DeleteMarker>{head}{owner}</DeleteMarker>")
+            continue
+        checksum = metadata.checksum
+        rendered.append(
+            f"<Version>{head}<ETag>&quot;{etag}&quot;</ETag>"
+            f"{_algorithm_and_type(checksum.algorithm, checksum.type) if checksum else ''}"
+            f"<Size>{metadata.size_bytes}</Size>{owner}"
+            f"<StorageClass>{metadata.storage_class}</StorageClass>"
+            f"{restore_element(metadata) if restore_element else ''}</Version>"
+        )
+    return rendered
 
 
 def _deleted(item: ObjectToDelete, outcome: DeletedObject) -> str:

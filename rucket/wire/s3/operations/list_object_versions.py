@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
@@ -55,7 +56,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
     page = await list_versions(context, query)
     versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
     owners = owners_of(context, request.requester, {each.metadata.owner_id for each in versions})
-    now_ms = request.received_ms if wants_restore_status(request) else None
+    restores = partial(restore_element, now_ms=request.received_ms)
     described = versions if wants_metadata(request) else []
     return xml_response(
         write_list_versions(
@@ -64,7 +65,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
             page,
             owners,
             version_id_marker or "",
-            lambda metadata: "" if now_ms is None else restore_element(metadata, now_ms),
+            restores if wants_restore_status(request) else None,
             url_encoded=url_encoded,
             metadata_elements=await version_elements(request, context, bucket, described),
         )

@@ -28,6 +28,8 @@ from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_respons
 from rucket.wire.xml.configurations import read_configuration, write_configuration
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.model.records import ObjectMetadata
     from rucket.service.context import ServiceContext
 
@@ -48,11 +50,13 @@ async def get_object_tagging(request: S3Request, context: ServiceContext) -> S3R
 async def put_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the tags of a version."""
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    tags = _read_tags(document)
     metadata, bucket = await context.index.resolve(
-        accessible_version, _with_tags(request, document), context, "PutObjectTagging"
+        accessible_version, _with_tags(request, tags), context, "PutObjectTagging"
     )
-    tagging = read_configuration(document, _ROOT, Tagging)
-    changes = ObjectChanges(tags=check_tags(tagging.tag_set.tag, OBJECT_TAGS_MAX))
+    if tags is None:
+        tags = read_configuration(document, _ROOT, Tagging).tag_set.tag  # This raises the error.
+    changes = ObjectChanges(tags=check_tags(tags, OBJECT_TAGS_MAX))
     key, version = key_of(request), requested_version(request)
     should_replicate = not is_replica_request(request.headers)
     await change_object(context, bucket, key, version, changes, is_replicated=should_replicate)
@@ -69,14 +73,17 @@ async def delete_object_tagging(request: S3Request, context: ServiceContext) -> 
     return S3Response(_NO_CONTENT, _version_headers(metadata))
 
 
-def _with_tags(request: S3Request, document: bytes) -> S3Request:
-    """Copies the tags from the body into a header, so that policy conditions can test them.
-
-    Parse errors are deferred, so that only an authorized requester sees them.
-    """
+def _read_tags(document: bytes) -> Sequence[Tag] | None:
+    """Returns None for an invalid document, because only an authorized requester may see why."""
     try:
-        tags = read_configuration(document, _ROOT, Tagging).tag_set.tag
+        return read_configuration(document, _ROOT, Tagging).tag_set.tag
     except S3Error:
+        return None
+
+
+def _with_tags(request: S3Request, tags: Sequence[Tag] | None) -> S3Request:
+    """Copies the tags from the body into a header, so that policy conditions can test them."""
+    if tags is None:
         return request
     return with_headers(
         request, {"x-amz-tagging": urlencode([(tag.key, tag.value) for tag in tags])}

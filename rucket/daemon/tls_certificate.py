@@ -40,6 +40,7 @@ def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
+    _prefer_aes_128(context)
     try:
         # Without a password argument, OpenSSL would prompt on the terminal for an encrypted key.
         context.load_cert_chain(certificate, key, password="")
@@ -49,6 +50,13 @@ def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
             "Both must be PEM files, and the key must not be encrypted"
         ) from error
     return context
+
+
+def _prefer_aes_128(context: ssl.SSLContext) -> None:
+    """Puts the cheapest TLS 1.3 cipher suite first, without enabling or disabling any suite."""
+    suites = [each["name"] for each in context.get_ciphers() if each["protocol"] == "TLSv1.3"]
+    suites.sort(key=lambda name: name != "TLS_AES_128_GCM_SHA256")
+    context.set_ciphersuites(":".join(suites))
 
 
 class ReloadingCertificate:

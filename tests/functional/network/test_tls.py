@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import socket
 import ssl
 import time
 from contextlib import closing, nullcontext
@@ -282,3 +283,21 @@ def test_buckets_are_replicated_over_tls(server: _TlsServer, tmp_path: Path) -> 
         status = here.head_object(Bucket="trusting", Key="unknown")["ReplicationStatus"]
         assert status == "PENDING"
         assert there.list_objects_v2(Bucket="unknown")["KeyCount"] == 0
+
+
+@pytest.mark.parametrize(
+    ("offered", "chosen"),
+    [
+        ("TLS_AES_256_GCM_SHA384:TLS_AES_128_GCM_SHA256", "TLS_AES_128_GCM_SHA256"),
+        ("TLS_AES_256_GCM_SHA384", "TLS_AES_256_GCM_SHA384"),
+        ("TLS_CHACHA20_POLY1305_SHA256", "TLS_CHACHA20_POLY1305_SHA256"),
+    ],
+)
+def test_the_server_chooses_the_cheapest_offered_cipher_suite(server, offered, chosen):
+    context = ssl.create_default_context(cafile=server.directory / "cert.pem")
+    context.set_ciphersuites(offered)
+
+    with context.wrap_socket(
+        socket.create_connection(server.address), server_hostname=LOOPBACK
+    ) as connection:
+        assert connection.cipher()[0] == chosen

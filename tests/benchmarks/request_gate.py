@@ -31,6 +31,7 @@ RELEASES = ("6bf55c4", "483398b")
 RECORDED = {
     "Cached GET": 123.0,
     "Cached GET, guarded": 136.0,
+    "Cached GET 64 KiB": 198.0,
     "Uncached immediate GET": 262.0,
     "Uncached immediate HEAD, guarded": 291.0,
 }

@@ -81,6 +81,7 @@ POLICY = b"""{
 """Two statements as many buckets have them."""
 KIB = 1024
 MIB = KIB * KIB
+_AFTER_EVICTION = (Fallback.COLD_PAGE, Fallback.BLOB, Fallback.BACKOFF)
 
 
 class UnexpectedAnswerError(Exception):
@@ -133,6 +134,7 @@ def cases(bodies: dict[int, bytes], scale: float) -> list[Case]:
             rewrites_objects=True,
         ),
         Case("GET 64 KiB", 1000, read("GET", f"/bucket/{64 * KIB}")),
+        Case("Cached GET 64 KiB", 1000, read("GET", f"/bucket/{64 * KIB}"), is_immediate=True),
         Case("GET 1 MiB", 200, read("GET", f"/bucket/{MIB}")),
         Case("PUT 1 KiB", 1500, put(KIB)),
         Case("PUT 1 KiB, guarded", 1500, put(KIB, "guarded")),
@@ -194,7 +196,7 @@ class Client:
         assert self.responder is not None
         request = scope["method"], scope["raw_path"], scope["headers"]
         fallback = self.responder.respond(*request, PEER, b"date: today", [].append)
-        if fallback is Fallback.COLD_PAGE:  # The kernel can evict a page at any time.
+        if fallback in _AFTER_EVICTION:  # The kernel can evict a page at any time.
             await self.send(scope, b"")
         elif fallback:
             raise UnexpectedAnswerError(f"{scope['path']} was left to the application: {fallback}")

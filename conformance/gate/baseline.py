@@ -22,6 +22,9 @@ type _Count = Annotated[int, msgspec.Meta(ge=1)]
 type _Percent = Annotated[float, msgspec.Meta(ge=0, le=10_000)]
 type _Name = Annotated[str, msgspec.Meta(pattern=r"\S")]
 
+_DEFAULT_TOLERANCE_PERCENT_MAX = 100
+"""However noisy the recording was, a doubled latency never passes by default."""
+
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 _HEADING = """\
 # The baseline of `rucketctl gate run`. Review it, and replace the generated reasons with your own.
@@ -34,7 +37,7 @@ _COMMENTS = {
     "conformance.known": "These tests may fail. All other tests must pass.",
     "load.tolerance_percent": "How much worse a median or the throughput may get.",
     "load.allow_skips": "Whether the gate passes although a slowdown could not be ruled out.",
-    "load.noise_percent": "The rest was measured. This is the default of `tolerance_percent`.",
+    "load.noise_percent": "The rest was measured. This is the default tolerance, up to 100.",
     "load.generator_ms": "The generator's time per request, which shows the speed of the machine.",
     "load.settings": "In the tables of the rounds, a round without the operation has nan.",
 }
@@ -93,7 +96,9 @@ class Load(_Table, frozen=True):
     @property
     def tolerance(self) -> float:
         """The percentage by which a median or the throughput may get worse."""
-        return self.noise_percent if self.tolerance_percent is None else self.tolerance_percent
+        if self.tolerance_percent is not None:
+            return self.tolerance_percent
+        return min(self.noise_percent, _DEFAULT_TOLERANCE_PERCENT_MAX)
 
     def __post_init__(self) -> None:
         values = (one for each in self.rounds.values() for row in each.values() for one in row)

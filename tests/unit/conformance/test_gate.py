@@ -213,6 +213,13 @@ def test_the_tolerance_follows_the_noise_of_the_recording(measured):
     assert not codes[1]
 
 
+def test_no_noise_lets_a_thirtyfold_slowdown_pass(measured):
+    writes_ms = [5.0] * 10 + [100.0] * 10
+    recorded = load.recorded(Load(workload="small"), measured(writes_ms))
+
+    assert exit_code(load.judged(recorded, measured([30 * one for one in writes_ms]))) == 1
+
+
 def test_a_chosen_tolerance_stays_even_if_the_recording_is_noisier(measured):
     planned = Load(workload="small", tolerance_percent=5)
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from gevent import get_hub, monkey
+from gevent import get_hub
 
-# Locust uses greenlets, so patch before importing any module that creates a socket or a lock.
-monkey.patch_all()
+from loadtests.patching import patch_standard_library
+
+patch_standard_library()
 # Pass Ctrl-C on to the run without printing a traceback for the interrupted greenlet.
 get_hub().NOT_ERROR += (KeyboardInterrupt,)
 

@@ -10,9 +10,12 @@ import gc
 import sys
 import warnings
 
+from loadtests.patching import patch_standard_library
+
 # Locust overrides the warning filters, and then warns about its own use of its dependencies.
 with warnings.catch_warnings(record=True):
     gc.disable()  # The collections during this import, and after it, would free nothing.
+    patch_standard_library()
     # Locust's web interface and HTTP clients are unused, and take half of its import time.
     _UNUSED = ("locust.web", "locust.clients", "locust.contrib", "requests", "geventhttpclient")
     sys.set_lazy_imports_filter(

@@ -29,8 +29,8 @@ search: .venv/installed ## Run the property tests and fuzz the decoders with new
 	done
 
 .PHONY: simulate
-simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 SIMULATOR=product for a long run)
-	@$(if $(SEEDS),.venv/bin/python -m tests.simulation$(SIMULATOR:%=.%) $(SEEDS),$(PYTEST) tests/simulation/$(SIMULATOR))
+simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 SIMULATOR=product ARGS="--workload conflicts" for a long run)
+	@$(if $(SEEDS),.venv/bin/python -m tests.simulation$(SIMULATOR:%=.%) $(ARGS) $(SEEDS),$(PYTEST) tests/simulation/$(SIMULATOR))
 
 .PHONY: storage
 storage: .venv/installed ## Test storage against power cuts, mutations and bit rot (EXHAUSTIVE=1 runs every case)

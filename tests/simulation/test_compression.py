@@ -4,8 +4,8 @@ import pytest
 
 from rucket.state.versions import references
 from tests.simulation.cluster.run import run_seed as run_cluster
-from tests.simulation.geo.run import run_seed as run_regions
-from tests.simulation.product.run import run_seed as run_product
+from tests.simulation.product.conflicts.run import run_seed as run_regions
+from tests.simulation.product.features.run import run_seed as run_product
 from tests.simulation.run import run_seed as run_server
 from tests.simulation.seeds import compresses
 

@@ -8,14 +8,12 @@ import pytest
 from tests.simulation import sabotage as server
 from tests.simulation.cluster import sabotage as cluster
 from tests.simulation.consensus import sabotage as consensus
-from tests.simulation.geo import sabotage as geo
 from tests.simulation.product import sabotage as product
 
 _SABOTAGES = {
     **server.PLANTED_BUGS,
     **consensus.PLANTED_BUGS,
     **{name: bug for name, (bug, _) in server.PLANTED_BUGS_BY_FINDING.items()},
-    **{f"regions: {name}": bug for name, (bug, _) in geo.PLANTED_BUGS.items()},
 }
 
 

@@ -1,6 +1,6 @@
 """Requests that need another region, with two real servers, large bodies and different keys.
 
-The matrix of operations and settings runs in the simulator (`tests/simulation/geo`).
+The matrix of operations and settings runs in the simulator (`tests/simulation/product/stories`).
 """
 
 from __future__ import annotations

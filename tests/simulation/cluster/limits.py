@@ -27,7 +27,7 @@ from rucket.service.s3 import ingest
 from rucket.store.blobs import passes
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
-from tests.simulation.transfers.limits import TRANSFER_LIMITS
+from tests.simulation.product.transfers.limits import TRANSFER_LIMITS
 from tests.unit.state.applied_log import removing_at_most
 
 if TYPE_CHECKING:

@@ -23,10 +23,10 @@ from tests.simulation.cluster import convergence, operations
 from tests.simulation.cluster.plan import Plan
 from tests.simulation.cluster.run import cluster_limits
 from tests.simulation.cluster.scenarios import DirectedRun, Scenario
-from tests.simulation.geo.region_world import CONFLICT_MS
-from tests.simulation.geo.scenario import run_scenario
 from tests.simulation.job_coverage.server import Server, wait_for
 from tests.simulation.outside import check_order_per_key
+from tests.simulation.product.stories.scenario import run_scenario
+from tests.simulation.product.world.servers import CONFLICT_MS
 from tests.simulation.remote_store import RemoteStore
 from tests.simulation.workload import KEYS
 from tests.simulation.world import CREDENTIALS, DEVICES
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.simulation.cluster.cluster import Cluster
-    from tests.simulation.geo.scenario import QuietRegions
+    from tests.simulation.product.stories.scenario import QuietRegions
 
 EXERCISES: dict[JobName, Callable[[], None]] = {}
 

@@ -36,7 +36,7 @@ from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.tombstones import find_tombstone
-from tests.simulation.geo.agreement import shown
+from tests.simulation.product.conflicts.agreement import shown
 from tests.unit.jobs.regions.compared_regions import INTERVAL_S, empty_regions
 from tests.unit.state.applied_log import OWNER_ID
 

@@ -24,8 +24,8 @@ from rucket.state.rows import USER, find_user
 from rucket.state.rules import user_conversion
 from rucket.state.users.user_view import is_converted
 from rucket.upgrade.user_conversion import finish_user_conversion
-from tests.simulation.geo.administrators import policy
-from tests.simulation.geo.revocations import identities
+from tests.simulation.product.conflicts.administrators import policy
+from tests.simulation.product.conflicts.revocations import identities
 from tests.unit.service.old_users import WHOLE_RECORDS, whole_user_records  # noqa: F401
 from tests.unit.service.replicating_sites import Site, Sites, settle
 

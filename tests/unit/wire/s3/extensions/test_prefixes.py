@@ -10,7 +10,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import emptying, prefix_usage
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.commands import MergeVersion
-from tests.simulation.geo.coordinated import completion
+from tests.simulation.product.stories.coordinated import completion
 from tests.support.object_import import version
 from tests.unit.service.sessions.store import policy
 from tests.unit.wire.s3.extensions.imports.destination import Destination

@@ -1,0 +1,276 @@
+"""A region that is new or has old state serves nothing until it has caught up."""
+
+from __future__ import annotations
+
+import json
+import math
+
+import pytest
+
+from rucket.state.regions.serving import Reason
+from tests.simulation.product.features import liveness, old_state, procedures, timed_faults
+from tests.simulation.product.features.final_state import until_converged
+from tests.simulation.product.features.plan import PLAIN, Feature, Plan
+from tests.simulation.product.features.run import run_seed
+
+_CLUSTER = pytest.param((1, 3), marks=pytest.mark.slow, id="cluster")
+
+
+def run(node_counts, course, *features):
+    async def without_override(deployment, workload):
+        deployment.patience_s = math.inf
+        await course(deployment, workload)
+
+    run_seed(0, Plan(node_counts, frozenset(features)), without_override)
+
+
+def cut_off(deployment, region):
+    for name in region.others:
+        deployment.ways.cut |= {(name, region.name), (region.name, name)}
+
+
+async def first_response(deployment, region, target="/", **arguments):
+    """Returns the first response that is not a 503."""
+    while (response := await region.send("GET", target, **arguments)) is None:
+        await deployment.sleep(0.02)
+    return response
+
+
+async def stays_closed(deployment, region, duration_s=15.0):
+    """Returns the region's report, after it has refused clients for a while."""
+    assert not await deployment.holds_within(lambda: region.send("GET", "/"), duration_s)
+    return (await region.admin("/_geo/status"))["serving"]
+
+
+async def refill(deployment, region):
+    procedures.destroy(deployment, region)
+    return deployment.start_region(region.name, region.others, len(region.nodes))
+
+
+@pytest.mark.parametrize("node_counts", [(1, 1), _CLUSTER])
+def test_an_emptied_region_has_every_object_at_its_first_response(node_counts):
+    async def course(deployment, workload):
+        home, lost = deployment.regions.values()
+        for number in range(5):
+            await workload.put(home, f"/{PLAIN}/key-{number}", 20_000)
+        await until_converged(deployment)
+        deployment.ways.uplink_bytes_per_s[home.name] = 15_000
+        empty = await refill(deployment, lost)
+        await first_response(deployment, empty)
+        assert empty.contents.versions == home.contents.versions
+
+    run(node_counts, course)
+
+
+@pytest.mark.parametrize("writer", ["ap", "eu"], ids=["changes of the peer", "own changes"])
+@pytest.mark.parametrize("take", [old_state.take_snapshot, old_state.take_backup])
+def test_a_region_with_old_state_serves_no_deleted_object_or_key(writer, take):
+    async def course(deployment, workload):
+        home, old = deployment.regions.values()
+        through, user = deployment.regions[writer], workload.access.users[0]
+        await workload.put(through, f"/{PLAIN}/erased", 100)
+        await until_converged(deployment)
+        await deployment.sleep(6.0)
+        state = await take(deployment, old)
+        await deployment.sleep(1.0)
+        await workload.delete(through, f"/{PLAIN}/erased")
+        await workload.put(through, f"/{PLAIN}/written", 100)
+        await workload.access.change(through, user, allows=False)
+        await until_converged(deployment)
+        returned = await old_state.replace_region(deployment, old, state)
+        response = await first_response(deployment, returned, credentials=user.credentials)
+        assert response.status == 403
+        assert returned.contents.versions == home.contents.versions
+
+    run((1, 1), course, Feature.IAM)
+
+
+def test_a_snapshot_that_was_cut_off_stops_serving_when_it_meets_a_peer(monkeypatch):
+    # The evidence is a reused position, which must still be in the log.
+    monkeypatch.setattr(
+        "tests.simulation.product.features.servers._BACKLOG_BYTES_MAX", (1024**3,) * 3
+    )
+
+    async def course(deployment, workload):
+        home, old = deployment.regions.values()
+        state = await old_state.take_snapshot(deployment, old)
+        await workload.put(old, f"/{PLAIN}/lost", 100)
+        await until_converged(deployment)
+        cut_off(deployment, old)
+        returned = await old_state.replace_region(deployment, old, state)
+        await first_response(deployment, returned)
+        for number in range(40):  # The log grows beyond the position that the peer knows.
+            await workload.put(returned, f"/{PLAIN}/alone-{number}", 100)
+        deployment.ways.cut.clear()
+        closure = await deployment.until(lambda: returned.closure, "the closure")
+        assert closure.reason == Reason.ROLLED_BACK
+        await first_response(deployment, returned)
+        assert returned.contents.versions >= home.contents.versions
+
+    run((1, 1), course)
+
+
+def test_undecided_versions_are_not_served_until_an_operator_has_decided():
+    async def course(deployment, workload):
+        home, old = deployment.regions.values()
+        await workload.put(home, f"/{PLAIN}/erased", 100)
+        await until_converged(deployment)
+        state = await old_state.take_snapshot(deployment, old)
+        await workload.delete(home, f"/{PLAIN}/erased")
+        await until_converged(deployment)
+        assert await old_state.until_purged(deployment, old)
+        returned = await old_state.replace_region(deployment, old, state)
+        (wait,) = (await stays_closed(deployment, returned))["waits"]
+        assert "rucket geo resolve" in wait
+        await liveness.until_equal(deployment, returned)
+        await first_response(deployment, returned)
+
+    run((1, 1), course)
+
+
+@pytest.mark.parametrize("node_counts", [(1, 1), _CLUSTER])
+def test_a_power_cut_in_all_regions_closes_none(node_counts):
+    async def course(deployment, workload):
+        regions = list(deployment.regions.values())
+        cuts = [timed_faults.power_off(deployment, each) for each in regions]
+        await deployment.gather([*workload.clients(1.0), *cuts])
+        assert not await deployment.holds_within(lambda: any(it.closure for it in regions), 10.0)
+
+    run(node_counts, course)
+
+
+@pytest.mark.parametrize("take", [old_state.take_snapshot, old_state.take_backup])
+def test_regions_that_all_have_old_state_serve_once_they_have_met(take):
+    async def course(deployment, workload):
+        states = {}
+        for region in list(deployment.regions.values()):
+            states[region] = await take(deployment, region)
+            await workload.put(region, f"/{PLAIN}/after-{region.name}", 100)
+            await until_converged(deployment)
+        for region in states:
+            procedures.destroy(deployment, region)
+        for region, state in states.items():
+            await old_state.replace_region(deployment, region, state)
+        for region in deployment.regions.values():
+            await deployment.until(lambda it=region: it.send("GET", "/"), "the opening", 30.0)
+
+    run((1, 1), course)
+
+
+def test_an_emptied_region_serves_without_a_silent_peer_only_if_another_peer_serves():
+    async def course(deployment, workload):
+        first, silent, lost = deployment.regions.values()
+        await workload.put(silent, f"/{PLAIN}/key", 100)
+        await until_converged(deployment)
+        cut_off(deployment, silent)
+        empty = await refill(deployment, lost)
+        await first_response(deployment, empty)
+        assert empty.contents.versions == first.contents.versions
+        both = [await refill(deployment, each) for each in (first, empty)]
+        (wait,) = (await stays_closed(deployment, both[0]))["waits"]
+        assert f"region {silent.name} is unavailable" in wait
+        deployment.ways.cut.clear()
+        for region in both:
+            await first_response(deployment, region)
+            assert region.contents.versions == silent.contents.versions
+
+    run((1, 1, 1), course)
+
+
+def test_a_new_region_stays_closed_until_every_running_peer_lists_it():
+    async def course(deployment, _workload):
+        _, unaware, added = deployment.regions.values()
+        others = unaware.others
+        unaware.others = tuple(name for name in others if name != added.name)
+        await unaware.reconfigure({})
+        empty = await refill(deployment, added)
+        (wait,) = (await stays_closed(deployment, empty))["waits"]
+        assert f"region {unaware.name} refuses requests" in wait
+        unaware.others = others
+        await unaware.reconfigure({})
+        await first_response(deployment, empty)
+
+    run((1, 1, 1), course)
+
+
+@pytest.mark.parametrize("is_first", [False, True], ids=["override", "first deployment"])
+def test_only_an_override_outlasts_the_proof_of_a_lost_disk(is_first):
+    async def course(deployment, _workload):
+        _, lost = deployment.regions.values()
+        cut_off(deployment, lost)
+        empty = await refill(deployment, lost)
+        assert (await stays_closed(deployment, empty, 5.0))["reason"] == Reason.NEW
+        await empty.require("POST", "/_geo/serve", json.dumps({"first_deployment": is_first}))
+        await first_response(deployment, empty)
+        deployment.ways.cut.clear()
+        assert bool(await deployment.holds_within(lambda: empty.closure, 10.0)) == is_first
+        await first_response(deployment, empty)
+
+    run((1, 1), course)
+
+
+@pytest.mark.parametrize("is_mutual", [False, True])
+def test_a_removed_region_catches_up_unless_it_has_removed_its_peer_too(is_mutual):
+    async def course(deployment, workload):
+        home, removed = regions = list(deployment.regions.values())
+        await deployment.sleep(6.0)
+        cut_off(deployment, removed)
+        for region in regions[: 1 + is_mutual]:
+            others, region.others = region.others, ()
+            await region.reconfigure({})
+            await deployment.sleep(3.0)
+            region.others = others
+            await region.reconfigure({})
+        await deployment.until(lambda: workload.put(home, f"/{PLAIN}/key", 100), "a write")
+        deployment.ways.cut.clear()
+        closed = await deployment.holds_within(lambda: [it for it in regions if it.closure], 10.0)
+        assert closed == (None if is_mutual else [removed])
+        await first_response(deployment, removed)
+        assert removed.contents.versions == home.contents.versions
+
+    run((1, 1), course)
+
+
+async def snapshot_with_erased_object(deployment, workload, home, old):
+    """Returns a snapshot with an object whose tombstone all regions have purged."""
+    await workload.put(home, f"/{PLAIN}/erased", 100)
+    await until_converged(deployment)
+    state = await old_state.take_snapshot(deployment, old)
+    await workload.delete(home, f"/{PLAIN}/erased")
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, old)
+    return state
+
+
+@pytest.mark.slow
+def test_a_refilled_region_takes_no_deleted_version_from_a_returning_region():
+    async def course(deployment, workload):
+        home, old, lost = deployment.regions.values()
+        state = await snapshot_with_erased_object(deployment, workload, home, old)
+        cut_off(deployment, old)
+        empty = await refill(deployment, lost)
+        await first_response(deployment, empty)
+        returned = await old_state.replace_region(deployment, old, state)
+        deployment.ways.cut.clear()
+        await deployment.until(lambda: returned.closure, "the closure")
+        assert "rucket geo resolve" in (await stays_closed(deployment, returned))["waits"][0]
+        assert (await first_response(deployment, empty, f"/{PLAIN}/erased")).status == 404
+
+    run((1, 1, 1), course)
+
+
+@pytest.mark.slow
+def test_a_refilled_region_serves_no_deleted_version_from_an_unnoticed_snapshot():
+    async def course(deployment, workload):
+        home, old, lost = deployment.regions.values()
+        state = await snapshot_with_erased_object(deployment, workload, home, old)
+        deployment.ways.cut |= {(home.name, old.name), (old.name, home.name)}
+        empty = await refill(deployment, lost)
+        await old_state.replace_region(deployment, old, state)
+        (wait,) = (await stays_closed(deployment, empty))["waits"]
+        assert "rucket geo resolve" in wait
+        deployment.ways.cut.clear()
+        await liveness.until_equal(deployment, empty)
+        await first_response(deployment, empty)
+
+    run((1, 1, 1), course)

@@ -1,0 +1,1 @@
+"""Directed tests of regions, in which only the faults occur that a test causes."""

@@ -1,0 +1,1 @@
+"""The workload `transfers` reads erasure-coded blobs while their nodes fail."""

@@ -1,0 +1,1 @@
+"""The deployment, regions, servers and links that all workloads share."""

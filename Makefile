@@ -71,7 +71,7 @@ test-all: .venv/installed ## Run the remaining tests, except deployments: simula
 check: lint types layers ## Run lint, types and layers
 
 .PHONY: ci-full
-ci-full: ## Run the checks that .ci/run leaves out, except those that have passed on this code (PARTS="slow fuzz-1" selects steps)
+ci-full: ## Run the release suite, except the steps that have passed on this code (PARTS=extended or PARTS=fresh runs the longer suites)
 	@.ci/full $(PARTS)
 
 .PHONY: ci-status

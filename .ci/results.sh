@@ -37,22 +37,45 @@ run_and_record() { # STEP CODE SEED
 	record "$1" "$2" "$3" "$duration_s" "$outcome"
 }
 
-# Runs the selected steps that have not passed on the current code.
-resume() { # SEED AGAIN
-	local name code
+# Runs the selected steps of one lane that have not passed on the current code.
+run_lane() { # LANE SEED AGAIN
+	local name code step_seed
 	for name in "${selected[@]}"; do
+		[ "${lane_of[$name]}" = "$1" ] || continue
 		code=$(current_code) || exit 2
-		if [ -z "$2" ] && has_passed "$name" "$code"; then
+		[[ $name == fresh-* ]] && step_seed=$2 || step_seed=fixed
+		if [ -z "$3" ] && has_passed "$name" "$code"; then
 			summary+=$(printf '%7s  %-28s %s' "" "$name" "passed earlier on this code")$'\n'
 		else
-			run_and_record "$name" "$code" "$1"
+			run_and_record "$name" "$code" "$step_seed"
 		fi
 	done
 }
 
+# Runs the steps that need the whole machine, and then the two lanes side by side.
+resume() { # SEED AGAIN
+	local number pids=() work=${results%/*}
+	run_lane "" "$@"
+	mkdir -p "$work"
+	for number in 1 2; do
+		rm -f "$work/lane-$number"
+		(
+			passed=0 failed=0 summary=""
+			run_lane $number "$@" &> >(trap '' INT; sed --unbuffered "s/^/[$number] /")
+			printf '((passed += %s, failed += %s)); summary+=%q\n' "$passed" "$failed" "$summary" >"$work/lane-$number"
+		) &
+		pids+=($!)
+	done
+	# Background processes ignore Ctrl-C.
+	trap 'kill "${pids[@]}" 2>/dev/null; wait; exit 130' INT TERM
+	wait "${pids[@]}"
+	trap - INT TERM
+	for number in 1 2; do source "$work/lane-$number" || exit 2; done
+}
+
 # Fails unless all selected steps have passed on the current code.
 show_status() {
-	local name code time tested commit seed duration result row='%-28s %-18s %-11s %8s  %s\n' open=()
+	local name code time tested commit seed duration result row='%-28s  %-18s %-11s %8s  %s\n' open=()
 	code=$(current_code) || exit 2
 	printf "$row" step commit seed duration result
 	for name in "${selected[@]}"; do

@@ -6,17 +6,20 @@ unset MAKEFLAGS RUCKET_SIMULATION_SEEDS SHARD # The caller's environment must no
 export PYTEST_ADDOPTS=--tb=short # A long traceback can push the error itself out of a truncated log.
 
 declared=() selected=()
-declare -A minutes_of command_of
+declare -A minutes_of command_of lane_of
+lane="" # The steps that are declared while this is set run beside the steps of other lanes.
 passed=0 failed=0 summary="" outcome="" duration_s=0
 
 # The time limit only ends a hanging step. It allows for empty caches and a slow processor.
 step() { # MINUTES NAME COMMAND…
 	declared+=("$2")
 	minutes_of[$2]=$1
+	lane_of[$2]=$lane
 	command_of[$2]=$(printf '%q ' "${@:3}")
 }
 
-# Sets `selected`. A name also selects the steps that begin with it, so `slow` selects `slow-1`. The default is all steps.
+# Sets `selected`. A name also selects the steps that begin with it, so `slow` selects `slow-1`.
+# The default is all steps outside the parts `extended` and `fresh`.
 select_steps() { # [NAME…]
 	local name wanted
 	for wanted; do
@@ -25,6 +28,7 @@ select_steps() { # [NAME…]
 		exit 2
 	done
 	for name in "${declared[@]}"; do
+		[[ $# = 0 && $name =~ ^(extended|fresh)- ]] && continue
 		for wanted in "${@:-$name}"; do
 			[[ $name- == "$wanted"-* ]] && selected+=("$name") && break
 		done

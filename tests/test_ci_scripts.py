@@ -18,9 +18,21 @@ step 1 slow-1 make first
 step 1 slow-2 make second
 step 1 slower make third
 """
+_FULL_STEPS = f"""{_STEPS}
+step 1 extended-one make fourth
+step 1 fresh-one make fifth
+"""
+_LANES = """
+lane=1
+step 1 slow-1 make first
+lane=2
+step 1 slow-2 make second
+lane=
+step 1 slower make third
+"""
 _MAKEFILE = """
 setup:
-first second third:
+first second third fourth fifth:
 \t@echo $@ >>dist/ran
 \t@test ! -e dist/$@.sh || sh dist/$@.sh
 """
@@ -29,16 +41,16 @@ first second third:
 class Checkout:
     """A repository with the real scripts, whose steps are replaced."""
 
-    def __init__(self, path):
+    def __init__(self, path, full_steps=_FULL_STEPS):
         self.path = path
         shutil.copytree(REPOSITORY / ".ci", path / ".ci")
         (path / ".ci/packages").write_text("#!/bin/sh\n")
-        for name, steps in (
-            ("full", r"^sharded \d.*(?=^case)"),
-            ("run", r"^step .*(?=^run_steps)"),
+        for name, real, steps in (
+            ("full", r"^sharded \d.*(?=^case)", full_steps),
+            ("run", r"^step .*(?=^run_steps)", _STEPS),
         ):
             script = path / ".ci" / name
-            text, count = re.subn(steps, _STEPS, script.read_text(), flags=re.MULTILINE | re.DOTALL)
+            text, count = re.subn(real, steps, script.read_text(), flags=re.MULTILINE | re.DOTALL)
             assert count == 1
             script.write_text(text)
         (path / "Makefile").write_text(_MAKEFILE)
@@ -125,20 +137,43 @@ def test_a_second_run_repeats_only_the_steps_that_have_not_passed(checkout):
     assert checkout.status() == (0, dict.fromkeys(results, "passed"))
 
 
-def test_the_status_shows_the_commit_the_seed_and_the_duration(checkout):
-    checkout.run(".ci/full", "slow-1", SEED="42")
+def test_the_extended_and_fresh_steps_run_only_on_request(checkout):
+    assert (checkout.run(".ci/full"), checkout.ran) == (0, ["first", "second", "third"])
+    assert checkout.run(".ci/full", "--status") == 0
+    assert (checkout.run(".ci/full", "extended", "fresh"), checkout.ran) == (0, ["fourth", "fifth"])
 
-    assert checkout.run(".ci/full", "--status", "slow-1") == 0
+
+def test_the_status_shows_the_commit_the_seed_and_the_duration(checkout):
+    checkout.run(".ci/full", "slow-1", "fresh", SEED="42")
+
+    assert checkout.run(".ci/full", "--status", "slow-1", "fresh") == 0
     commit = checkout.git("rev-parse", "--short", "HEAD")
-    assert re.search(rf"^slow-1 +{commit} +42 +\d+ s +passed$", checkout.output, re.MULTILINE)
+    for name, seed in (("slow-1", "fixed"), ("fresh-one", 42)):
+        row = rf"^{name} +{commit} +{seed} +\d+ s +passed$"
+        assert re.search(row, checkout.output, re.MULTILINE)
 
 
 def test_a_failure_with_another_seed_replaces_an_earlier_pass(checkout):
-    checkout.run(".ci/full", "slow-1")
-    checkout.add_to_step("first", "false")
+    checkout.run(".ci/full", "fresh")
+    checkout.add_to_step("fifth", "false")
 
-    assert checkout.run(".ci/full", "slow-1", SEED="7") == 1
-    assert checkout.status()[1]["slow-1"].startswith("FAILED")
+    assert checkout.run(".ci/full", "fresh", SEED="7") == 1
+    assert checkout.run(".ci/full", "--status", "fresh") == 1
+    assert "FAILED" in checkout.output
+
+
+def test_lanes_run_side_by_side_and_their_failures_count(tmp_path):
+    checkout = Checkout(tmp_path, _LANES)
+    checkout.add_to_step("first", "until grep -q second dist/ran; do sleep 0.05; done; false")
+    checkout.add_to_step("second", "until grep -q first dist/ran; do sleep 0.05; done")
+
+    assert checkout.run(".ci/full") == 1
+    assert checkout.ran[0] == "third"
+    assert "steps: 4 passed, 1 failed" in checkout.output
+    assert list(checkout.status()[1].values()) == ["FAILED with exit code 2", "passed", "passed"]
+    checkout.add_to_step("first", "true")
+
+    assert (checkout.run(".ci/full"), checkout.ran) == (0, ["first"])
 
 
 @pytest.mark.parametrize("file", [".gitignore", "new file"])
@@ -170,7 +205,12 @@ def test_a_step_during_which_files_change_does_not_count(checkout):
     assert checkout.run(".ci/full", "--status", "slow-1") == 1
 
 
-def test_an_interrupted_run_stops_its_step_and_resumes_there(checkout):
+@pytest.mark.parametrize("has_lanes", [False, True])
+def test_an_interrupted_run_stops_its_step_and_resumes_there(tmp_path, has_lanes):
+    checkout = Checkout(
+        tmp_path,
+        _STEPS.replace("\nstep 1 slow-2", "\nlane=1\nstep 1 slow-2") if has_lanes else _STEPS,
+    )
     checkout.add_to_step("second", "exec sleep 60")
     with checkout.start(".ci/full") as process:
         children = psutil.Process(process.pid).children

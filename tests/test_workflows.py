@@ -17,6 +17,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from chaos.scenarios import SCENARIOS
 from rucket_platform.tools.helm import HELM_VERSION
 from tests.support.makefile import make_targets, makefile_text
 
@@ -59,10 +60,11 @@ def test_workflows_call_targets_that_exist() -> None:
 
 
 @cache
-def _steps(script: str) -> list[str]:
+def _steps(script: str, seed: int = 1) -> list[str]:
     """Each step of `.ci/run` or `.ci/full`, as `step MINUTES NAME COMMAND`."""
     if script == "full":
-        text = subprocess.check_output([_ROOT / ".ci" / "full", "--list"], text=True)
+        command, environment = [_ROOT / ".ci" / "full", "--list"], os.environ | {"SEED": str(seed)}
+        text = subprocess.check_output(command, env=environment, text=True)
     else:
         text = (_ROOT / ".ci" / script).read_text()
     return re.findall(r"^step \d.*$", text, re.MULTILINE)
@@ -117,7 +119,8 @@ def _selected(script: str, part: str) -> list[str]:
 
 
 def test_the_weekly_workflow_runs_every_step_of_the_full_tier_once() -> None:
-    parts = _jobs("full.yml")["part"]["strategy"]["matrix"]["part"]
+    jobs = _jobs("full.yml")["part"], _jobs("weekly.yml")["fresh"]
+    parts = [part for job in jobs for part in job["strategy"]["matrix"]["part"]]
     selections = [_selected("full", part) for part in parts]
 
     assert all(selections)
@@ -125,8 +128,28 @@ def test_the_weekly_workflow_runs_every_step_of_the_full_tier_once() -> None:
     assert _jobs("weekly.yml")["full"]["uses"] == "./.github/workflows/full.yml"
 
 
+def test_every_step_with_fixed_seeds_gates_a_release_and_no_other_step_does() -> None:
+    parts = _jobs("full.yml")["part"]["strategy"]["matrix"]["part"]
+    gating = {step for part in parts for step in _selected("full", part)}
+
+    assert gating == set(_steps("full")) - set(_selected("full", "fresh"))
+    assert gating <= set(_steps("full", seed=2))
+    assert not {"search", "soak"} & _targets(list(gating))
+
+
+def test_the_files_and_scenarios_that_the_release_suite_selects_exist() -> None:
+    words = " ".join(_steps("full")).replace("\\", "")
+    files = re.findall(r"tests/\S+\.py", words)
+    (scenarios,) = re.findall(r"SCENARIOS=(.*?) ARGS", words)
+
+    assert files
+    assert [file for file in files if not (_ROOT / file).exists()] == []
+    assert set(scenarios.split()) <= {each.name for each in SCENARIOS}
+
+
 @pytest.mark.parametrize(
-    ("script", "workflow", "name"), [("run", "tests.yml", "merge"), ("full", "full.yml", "part")]
+    ("script", "workflow", "name"),
+    [("run", "tests.yml", "merge"), ("full", "full.yml", "part"), ("full", "weekly.yml", "fresh")],
 )
 def test_the_limits_of_the_steps_fit_into_their_hosted_job(script, workflow, name) -> None:
     job = _jobs(workflow)[name]

@@ -1,4 +1,5 @@
-# Runs the parts of `make ci-full` in parallel. They use no caches, so that they also test a first installation.
+# Runs the release suite and the extended suites in parallel jobs, all with fixed seeds.
+# The jobs use no caches, so that they also test a first installation.
 name: Full checks
 
 on:
@@ -14,37 +15,34 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # GitHub cancels a job after six hours, so each simulator has its own job.
         part:
           - chaos
           - conformance
           - deploy
-          - fuzz
+          - extended-chaos
+          - extended-conformance
+          - extended-deploy
+          - extended-hosts
+          - extended-integrations
+          - extended-kubernetes
+          - extended-versions
           - hosts
           - integrations
           - kubernetes
           - release
-          - simulators-cluster
-          - simulators-consensus
-          - simulators-database
-          - simulators-geo
-          - simulators-guarantees
-          - simulators-machine
-          - simulators-postgres
-          - simulators-product
-          - simulators-server
           - slow
-          - soak
-          - versions
+          - upgrade
         include:
           - part: chaos
-            report: chaos-shards
+            report: chaos
           - part: conformance
             report: conformance
+          - part: extended-chaos
+            report: chaos-shards
+          - part: extended-conformance
+            report: conformance-database
           - part: release
             report: rehearsal
-          - part: soak
-            report: soak
     uses: ./.github/workflows/make.yml
     with:
       command: make ci-full PARTS=${{ matrix.part }}

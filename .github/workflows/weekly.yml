@@ -13,6 +13,39 @@ jobs:
   full:
     uses: ./.github/workflows/full.yml
 
+  # A failure here is an ordinary bug, and does not block a release. The log has the seed.
+  fresh:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # GitHub cancels a job after six hours, so each simulator and workload has its own job.
+        part:
+          - fresh-chaos
+          - fresh-fuzz
+          - fresh-simulators-cluster
+          - fresh-simulators-consensus
+          - fresh-simulators-database
+          - fresh-simulators-machine
+          - fresh-simulators-product-conflicts
+          - fresh-simulators-product-features
+          - fresh-simulators-product-guarantees
+          - fresh-simulators-product-postgres
+          - fresh-simulators-product-transfers
+          - fresh-simulators-server
+          - fresh-soak
+          - fresh-versions
+        include:
+          - part: fresh-chaos
+            report: chaos-fresh
+          - part: fresh-soak
+            report: soak
+    uses: ./.github/workflows/make.yml
+    with:
+      command: make ci-full PARTS=${{ matrix.part }}
+      minutes: 360
+      report: ${{ matrix.report }}
+
   long:
     name: ${{ matrix.name }}
     strategy:

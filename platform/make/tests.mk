@@ -1,5 +1,8 @@
 ##@ Test suites
 
+# FILES="tests/hosts/test_edits.py" limits `deploy-test`, `hosts-test-all` or `kubernetes-test-all` to some files.
+FILES :=
+
 .PHONY: unit
 unit: .venv/installed ## Run the unit and property tests
 	@$(PYTEST) tests/unit tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
@@ -54,7 +57,7 @@ crash: .venv/installed ## Run kill -9 cycles against a real server (CYCLES=200 f
 
 .PHONY: deploy-test
 deploy-test: tools ## Test deployment with the real Pulumi engine: create, update, repair, grow and destroy
-	@$(PYTEST) tests/deploy $(DEPLOYING) $(SELECTION)
+	@$(PYTEST) $(or $(FILES),tests/deploy) $(DEPLOYING) $(SELECTION)
 
 .PHONY: deploy-test-all
 deploy-test-all: tools ## Run all deployment tests, including the long tests, with processes and containers
@@ -107,7 +110,7 @@ endif
 .PHONY: kubernetes-test-all
 kubernetes-test-all: tools ## Run all tests on a local Kubernetes: documented commands, certificates, ingress, full volumes, stack files and chaos (as root)
 	@.venv/bin/python -m tests.kubernetes.downloads
-	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(SHARDING) $(ARGS)
+	.venv/bin/python -m tests.kubernetes.local $(PYTEST) $(or $(FILES),tests/kubernetes) $(SHARDING) $(ARGS)
 
 .PHONY: kubernetes-proof
 kubernetes-proof: tools ## Measure client impact while a ten-pod cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")
@@ -133,7 +136,7 @@ hosts-test: tools ## Deploy a region to three local machines over SSH, and run `
 
 .PHONY: hosts-test-all
 hosts-test-all: tools ## Run all host tests, including bad input, faults, team use and hosts without Python (also needs podman, crun, docker, jq and libfaketime)
-	@$(PYTEST) tests/hosts $(SHARDING)
+	@$(PYTEST) $(or $(FILES),tests/hosts) $(SHARDING)
 
 .PHONY: hosts-proof
 hosts-proof: tools ## Measure client impact while a ten-host cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")

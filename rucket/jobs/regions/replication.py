@@ -279,7 +279,10 @@ class RegionStream:
         if handshake.outdated_hlc:  # The other region's stream may be unable to report this.
             await self._check_report(handshake)
         heard, known = handshake.heard, self._connection.heard
-        if known is None or (heard is not None and heard.sequence_number >= known.sequence_number):
+        if known is None:
+            return False
+        has_known = heard is not None and heard.sequence_number >= known.sequence_number
+        if has_known and not self._is_in_earlier_log(heard, known):
             return False
         self.reset()
         await self._begin()
@@ -304,6 +307,8 @@ class RegionStream:
         elif heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
             new_sync, position = self._new_full_sync(position, heard.hlc), heard
+        elif self._is_in_earlier_log(heard, position):
+            new_sync, heard = self._new_full_sync(position, heard.hlc), None
         if new_sync is not None or handshake.is_catching_up:
             await keep_until_expiry(self._ports.gateway, self._ports.other.name)
         connection.fill(new_sync or full_sync)
@@ -312,6 +317,17 @@ class RegionStream:
             # Once the region has received a position, its handshake no longer reveals the loss.
             await self._status.commit(position, FULL_SYNC.update(new_sync))
         connection.position, connection.heard = position, None if heard is None else position
+
+    def _is_in_earlier_log(self, heard: StreamPosition | None, position: StreamPosition) -> bool:
+        """Returns whether the other region has fallen back to a position in an earlier local log.
+
+        A restore starts a new log, whose numbers may be lower than those of the earlier log. If the
+        other region returns with old state afterwards, only the timestamps reveal its loss.
+        """
+        if heard is None or heard.hlc >= position.hlc:
+            return False
+        with self._ports.gateway.index.snapshot() as snapshot:
+            return heard.hlc < CONFIRMED.read(snapshot, self.name)
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
         with self._ports.index.snapshot() as snapshot:

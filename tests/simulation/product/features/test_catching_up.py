@@ -274,3 +274,26 @@ def test_a_refilled_region_serves_no_deleted_version_from_an_unnoticed_snapshot(
         await first_response(deployment, empty)
 
     run((1, 1, 1), course)
+
+
+def test_a_restored_sender_notices_that_its_peer_has_fallen_back_to_its_earlier_log():
+    async def course(deployment, workload):
+        receiver, sender = deployment.regions.values()
+        backup = await old_state.take_backup(deployment, sender)
+        for _ in range(150):  # The earlier log has higher numbers than the restored log will reach.
+            await workload.put(sender, f"/{PLAIN}/earlier", 100)
+        await until_converged(deployment)
+        await deployment.sleep(2.0)  # The checker reads the snapshot's position from its index.
+        snapshot = await old_state.take_snapshot(deployment, receiver)
+        sender = await old_state.replace_region(deployment, sender, backup)
+        await first_response(deployment, sender)
+        await workload.put(sender, f"/{PLAIN}/later", 100)
+        await until_converged(deployment)
+        states = sender.nodes[0].observer.counts
+        sync_count = states["stream is filling"]
+
+        await old_state.replace_region(deployment, receiver, snapshot)
+
+        await deployment.until(lambda: states["stream is filling"] > sync_count, "a full sync", 15)
+
+    run((1, 1), course)

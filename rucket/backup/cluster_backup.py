@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.backup.cluster_keys import with_keys, wrap_plain_keys
 from rucket.backup.key_wrapping import OperatorSecrets, describe_lost_keys, operator_secrets
-from rucket.backup.lost_sealing_key import missing_setting_error
+from rucket.backup.lost_sealing_key import missing_secret_error
 from rucket.backup.outside_keys import (
     KEYED_TABLES,
     SEALED_TABLES,
@@ -344,9 +344,8 @@ async def restore_cluster(
     """Restores a backup into an empty store.
 
     Args:
-        skip_sealed_keys: if the backup needs ``auth.sealing_key`` and that key is unavailable,
-            leaves out the access keys instead of refusing the restore. A wrapped key that cannot
-            be decrypted always has that effect.
+        skip_sealed_keys: if the backup's sealing key is unavailable, leaves out the access keys
+            instead of refusing the restore.
 
     Raises:
         ConfigurationError: the store is not empty, or lacks the backup's sealing key. Nothing was
@@ -400,8 +399,8 @@ async def restore_rows(
         index.read, lambda rows: sealing_key_for(rows, backup, secrets, configured, context.random)
     )
     skipped_count = 0 if sealing_key else await run(index.read, count_sealed_keys)
-    if skipped_count and backup.wrapped_keys is None and not skip_sealed_keys:
-        raise missing_setting_error(skipped_count)
+    if skipped_count and not skip_sealed_keys:
+        raise missing_secret_error(skipped_count, backup.wrapped_keys)
     if skipped_count:  # A restore can take hours, so the operator may prefer to start again.
         reason = describe_lost_keys(backup.wrapped_keys)
         _logger.warning("this restore leaves out %d access keys: %s", skipped_count, reason)

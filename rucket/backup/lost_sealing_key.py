@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rucket.backup.key_wrapping import name_secrets
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.service.identity.key_wrapping import has_secret, unwrap_key
@@ -20,6 +21,7 @@ from rucket.state.users.user_merging import delete_key_rows
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction
     from rucket.store.checkpoints.checkpoint_format import TableRow
+    from rucket.store.wrapped_keys import WrappedKeys
 
 _SERVICE_KEYS: Final = kind_prefix(SERVICE_KEY.number)
 
@@ -47,12 +49,18 @@ def can_open(row: TableRow, sealing_key: bytes) -> bool:
     return True
 
 
-def missing_setting_error(key_count: int) -> ConfigurationError:
-    """Returns the refusal for a backup whose sealing key the operator had set."""
+def missing_secret_error(key_count: int, wrapped: WrappedKeys | None) -> ConfigurationError:
+    """Returns the refusal for a backup whose access keys none of the given secrets decrypts."""
+    if names := name_secrets(wrapped):
+        advice = f"Run the command again with {names} of the backed-up store in the settings"
+        if wrapped is not None and wrapped.by_root_secret:
+            advice += ". You can pass the root secret key in RUCKET__AUTH__SECRET_KEY"
+        advice += ". If that secret is lost"
+    else:
+        advice = "The backup does not contain the sealing key. If you have no other backup"
     return ConfigurationError(
-        "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing key of "
-        "the original store. If that key is lost, pass --skip-sealed-keys to restore everything "
-        f"except the backup's {key_count} access keys"
+        f"cannot decrypt the {key_count} access keys in the backup, so nothing was restored. "
+        f"{advice}, pass --skip-sealed-keys to restore everything except the access keys"
     )
 
 

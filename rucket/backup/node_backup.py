@@ -102,6 +102,7 @@ class BackupReport:
     """
 
     manifest: BackupManifest
+    object_count: int
     copied_count: int = 0
     forgotten_count: int = 0
     problems: list[str] = field(default_factory=list)
@@ -119,6 +120,12 @@ def referenced_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
         for table, key, _, _ in rows:
             if table is Table.BLOB_REFERENCES:
                 yield BlobId(key)
+
+
+def count_objects(disk: Disk, checkpoint_path: str) -> int:
+    """Returns the number of current objects in a checkpoint, including those without a blob."""
+    batches = read_checkpoint(disk, checkpoint_path)
+    return sum(row[0] is Table.OBJECTS for rows in batches for row in rows)
 
 
 def outside_secrets(disk: Disk, checkpoint_path: str, manifest: BackupManifest) -> list[str]:
@@ -279,7 +286,10 @@ def write_backup(
     _remove_replaced(disk, directory, retained)
     forgotten_count = len(copier.missing) - len(copier.problems)
     secrets = outside_secrets(disk, checkpoint.path, manifest)
-    return BackupReport(manifest, copier.copied_count, forgotten_count, copier.problems, secrets)
+    object_count = count_objects(disk, checkpoint.path)
+    return BackupReport(
+        manifest, object_count, copier.copied_count, forgotten_count, copier.problems, secrets
+    )
 
 
 def _durable_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:

@@ -17,12 +17,13 @@ from rucket.backup.lost_sealing_key import (
     can_open,
     drop_sealed_secrets,
     is_sealed_key,
-    missing_setting_error,
+    missing_secret_error,
 )
 from rucket.backup.node_backup import (
     CHECKPOINTS,
     backup_blob_store,
     copy_blob,
+    count_objects,
     outside_secrets,
     referenced_blobs,
 )
@@ -86,6 +87,7 @@ class Restored(NamedTuple):
     manifest: BackupManifest
     skipped_key_count: int
     is_region: bool
+    object_count: int
 
 
 def is_backup(directory: Path) -> bool:
@@ -118,14 +120,13 @@ def restore(
         devices: the configured devices. If the backed-up node had a device at the same path, that
             device's number and blobs are restored there, and the directory must be empty. All other
             blobs are restored to the data directory.
-        secrets: decrypt the sealing key. If they do not, the access keys are left out, and the
-            directory gets a new sealing key.
+        secrets: decrypt the sealing key.
         skip_sealed_keys: leaves out the access keys instead of refusing a backup whose
-            ``auth.sealing_key`` is unavailable.
+            sealing key is unavailable. The directory then gets a new sealing key.
 
     Raises:
         ConfigurationError: the source is not a backup, or the data directory or a device is not
-            empty, or ``auth.sealing_key`` is missing. Nothing was changed.
+            empty, or the sealing key is unavailable. Nothing was changed.
         DataDirectoryError: a destination is on a disk that is not mounted. Nothing was changed.
         CorruptionError: the backup is corrupt. ``rucket.json`` has not been written, so a server
             cannot start on the partially restored directory.
@@ -152,8 +153,8 @@ def restore(
     if SEALING_KEY not in {*files, *manifest.files}:
         lost_count = _count_lost_keys(disk, _checkpoint_path(source, manifest), secrets.sealing_key)
         files[SEALING_KEY] = SystemRandom().token_bytes(SEALING_KEY_SIZE_BYTES)
-    if lost_count and manifest.wrapped_keys is None and not skip_sealed_keys:
-        raise missing_setting_error(lost_count)
+    if lost_count and not skip_sealed_keys:
+        raise missing_secret_error(lost_count, manifest.wrapped_keys)
     lock_descriptor = prepare_data_directory(data_dir)
     try:
         is_region = _restore(
@@ -166,7 +167,8 @@ def restore(
             replace_small_file(disk, path, files[name])
     finally:
         os.close(lock_descriptor)
-    return Restored(manifest, lost_count or 0, is_region)
+    object_count = count_objects(disk, _checkpoint_path(source, manifest))
+    return Restored(manifest, lost_count or 0, is_region, object_count)
 
 
 def _count_lost_keys(disk: Disk, checkpoint_path: str, configured: bytes | None) -> int | None:
@@ -276,6 +278,7 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     try:
         verify_checkpoint(disk, path)
         blob_ids = list(referenced_blobs(disk, path))
+        object_count = count_objects(disk, path)
         report.notes += outside_secrets(disk, path, manifest)
     except FileNotFoundError:
         report.add(Area.CHECKPOINTS, manifest.checkpoint, "the file is missing")
@@ -284,7 +287,11 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
         report.add(Area.CHECKPOINTS, manifest.checkpoint, str(error))
         return report
     _verify_blobs(disk, source, (manifest, blob_ids), report, progress)
-    report.figures["backup"] = {"record": manifest.position, "blobs": manifest.blob_count}
+    report.figures["backup"] = {
+        "record": manifest.position,
+        "objects": object_count,
+        "blobs": manifest.blob_count,
+    }
     if manifest.missing_blobs:
         count = len(manifest.missing_blobs)
         report.notes.append(

@@ -21,6 +21,7 @@ from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.daemon.machine.running_node import with_running_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
+from rucket.ports.index import Table
 
 if TYPE_CHECKING:
     from rucket.backup.cluster_backup import BackupResult
@@ -118,9 +119,9 @@ def backup(
         )
     manifest = report.manifest
     typer.echo(
-        f"backed up the store to {target} (up to log record {manifest.position}). The backup has "
-        f"{manifest.blob_count} blobs ({manifest.blob_bytes} bytes). This run copied "
-        f"{report.copied_count} blobs"
+        f"backed up {report.object_count} objects to {target} (up to log record "
+        f"{manifest.position}). This run copied the metadata, which includes small objects, and "
+        f"{report.copied_count} of {manifest.blob_count} blobs"
     )
     for reminder in report.outside_secrets:
         typer.echo(one_line(reminder))
@@ -135,9 +136,10 @@ def backup(
 
 def _print_result(location: str, result: BackupResult) -> None:
     backup = result.backup
+    object_count = sum(chunk.row_count for chunk in backup.chunks if chunk.table == Table.OBJECTS)
     typer.echo(
-        f"{location} now contains backup {backup.name}. This run copied {backup.blob_count} blobs "
-        f"({backup.blob_bytes} bytes)"
+        f"{location} now contains backup {backup.name} with {object_count} objects. This run "
+        f"copied {backup.blob_count} blobs ({backup.blob_bytes} bytes)"
     )
     for reminder in result.outside_secrets:
         typer.echo(one_line(reminder))

@@ -48,11 +48,13 @@ directory, the configured devices are not used, because they belong to another s
 not start on a partially restored directory.
 
 To restore the access keys, the settings need the root secret key or the master key of the backed-up
-store, for example in RUCKET__AUTH__SECRET_KEY. Otherwise, everything else is restored.
+store, for example in RUCKET__AUTH__SECRET_KEY. A generated root key is also found in the configured
+data directory, which is ./data by default. Without the secret, nothing is restored unless you pass
+--skip-sealed-keys.
 """
 
 _EPILOG: Final = """Exit codes: 0 on success, 1 if a read or write failed or versions were skipped,
-2 for an invalid directory or command line, or a cluster that is not empty.
+2 for an invalid directory or command line, a missing secret, or a cluster that is not empty.
 """
 
 _CLOSED: Final = (
@@ -104,7 +106,7 @@ def restore(
         bool,
         typer.Option(
             "--skip-sealed-keys",
-            help="If the backup needs an auth.sealing_key that is lost, leave out its access keys.",
+            help="If the secret that decrypts the access keys is lost, restore everything else.",
         ),
     ] = False,
     max_age: Annotated[
@@ -162,7 +164,7 @@ def restore(
     secrets, others = operator_secrets(settings), operator_secrets(configured)
     secrets = replace(secrets, root_secrets=(*secrets.root_secrets, *others.root_secrets))
     with ProgressBars() as bars:
-        manifest, skipped_key_count, is_region = restore_backup(
+        manifest, skipped_key_count, is_region, object_count = restore_backup(
             Path(source),
             settings.storage.data_dir,
             bars.show,
@@ -170,13 +172,13 @@ def restore(
             secrets=secrets,
             skip_sealed_keys=skip_sealed_keys,
         )
-    typer.echo(
-        f"restored {settings.storage.data_dir} up to log record {manifest.position}, including "
-        f"{manifest.blob_count} blobs. You can now start the server"
-    )
     if manifest.missing_blobs:
         typer.echo(f"{len(manifest.missing_blobs)} blobs are not in the backup")
     _print_skipped_keys(skipped_key_count, manifest.wrapped_keys)
+    typer.echo(
+        f"restored {object_count} objects to {settings.storage.data_dir} (up to log record "
+        f"{manifest.position}). You can now start the server"
+    )
     if is_region and not settings.geo.regions:
         typer.echo(_CLOSED)
 

@@ -115,7 +115,10 @@ def test_a_backup_gives_its_access_keys_only_to_the_holder_of_the_root_secret(tm
             server.write_config()
             if options:
                 stack.enter_context(server)
-            output = _rucket(server, "restore", backup, environment=environment)
+            if environment:
+                _rucket(server, "restore", backup, code=2, environment=environment)
+            consent = ("--skip-sealed-keys",) if environment else ()
+            output = _rucket(server, "restore", backup, *consent, environment=environment)
             if not options:
                 stack.enter_context(server)
 
@@ -126,6 +129,28 @@ def test_a_backup_gives_its_access_keys_only_to_the_holder_of_the_root_secret(tm
             assert _signs_in(server, _create_key(server, "access-key", "create", "carol"))
             assert boto_client(server, "sts").get_session_token()["Credentials"]
         assert "nothing is damaged" in _rucket(server, "verify")
+
+
+@pytest.mark.parametrize("options", [(), ("--keep", "1")], ids=["data directory", "cluster"])
+def test_a_restore_without_the_root_secret_is_refused_with_advice_that_works(tmp_path, options):
+    backup, variable = tmp_path / "backup", "RUCKET__AUTH__SECRET_KEY"
+    with RucketProcess(tmp_path / "old") as old, ExitStack() as stack:
+        _write_objects(old)
+        key = _create_key(old, "user", "create", "carol")
+        assert " 2 objects" in _rucket(old, "backup", backup, *options)  # One object is inline.
+        server = RucketProcess(tmp_path / "new")
+        server.write_config()
+        if options:
+            stack.enter_context(server)
+
+        refusal = _rucket(server, "restore", backup, code=2, environment={variable: "x" * 20})
+        assert variable in refusal
+        _rucket(server, "restore", backup, environment={variable: ROOT.secret_key})
+
+        if not options:
+            stack.enter_context(server)
+        assert _has_objects(server)
+        assert _signs_in(server, key)
 
 
 def test_a_backup_without_access_keys_needs_no_sealing_key(tmp_path):

@@ -243,7 +243,8 @@ def test_a_region_that_is_restored_without_its_secret_gets_the_keys_from_its_pee
     assert rucket(eu, "backup", backup).returncode == 0
     eu.stop()
     shutil.rmtree(eu.data_dir)
-    assert "LEFT OUT  2" in run_rucket("restore", backup, "-d", str(eu.data_dir)).stdout
+    restored = run_rucket("restore", backup, "-d", str(eu.data_dir), "--skip-sealed-keys")
+    assert "LEFT OUT  2" in restored.stdout
 
     eu.start()
 

@@ -157,13 +157,18 @@ def test_either_secret_restores_the_sealing_key(
     assert key_file.read_bytes() == image.files["keys/sealing.key"]
 
 
-def test_a_restore_without_the_secret_loses_only_the_access_keys(
+def test_a_restore_without_the_secret_needs_consent_to_lose_the_access_keys(
     image: Image, data_dir: Path, target: Path
 ) -> None:
     back_up(data_dir, target, no_progress)
     restored = target.parent / "restored"
 
-    result = restore(target, restored, no_progress, secrets=OperatorSecrets(("wrong secret",)))
+    wrong = OperatorSecrets(("wrong secret",))
+    with pytest.raises(ConfigurationError, match=r"RUCKET__AUTH__SECRET_KEY.*--skip-sealed-keys"):
+        restore(target, restored, no_progress, secrets=wrong)
+    assert not restored.exists()
+
+    result = restore(target, restored, no_progress, secrets=wrong, skip_sealed_keys=True)
 
     rows = _rows(restored)
     lost = [table for table, _ in image.rows.keys() - rows.keys()]

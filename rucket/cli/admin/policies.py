@@ -45,7 +45,12 @@ def simulate(
     ],
     *,
     user: Annotated[
-        str, typer.Option(metavar="NAME", help="User who sends the request.  [default: anonymous]")
+        str,
+        typer.Option(
+            metavar="NAME",
+            help="User who sends the request. Specify an IAM user as ACCOUNT/NAME.  "
+            "[default: anonymous]",
+        ),
     ] = "",
     version_id: Annotated[str, typer.Option(metavar="ID", help="Version ID of the object.")] = "",
     source_ip: Annotated[

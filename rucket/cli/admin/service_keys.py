@@ -41,7 +41,7 @@ _User = Annotated[
     typer.Option(
         "--user",
         metavar="USER",
-        help="User who owns the key. Specify an IAM user as ACCOUNT_ID/NAME.  [default: you]",
+        help="User who owns the key. Specify an IAM user as ACCOUNT/NAME.  [default: you]",
     ),
 ]
 _Name = Annotated[str | None, typer.Option("--name", help="Name of the key.")]

@@ -30,7 +30,8 @@ def revoke(
         str | None,
         typer.Option(
             metavar="NAME",
-            help="Revoke all sessions that were started with this user's access keys.",
+            help="Revoke all sessions that were started with this user's access keys. "
+            "Specify an IAM user as ACCOUNT/NAME.",
         ),
     ] = None,
     role_arn: Annotated[

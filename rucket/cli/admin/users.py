@@ -109,7 +109,7 @@ def update_user(
 
 @app.command("disable")
 def disable_user(user: UserArgument, common: ConnectionOptions) -> None:
-    """Disable a whole account, or the IAM user ACCOUNT_ID/NAME.
+    """Disable a whole account, or the IAM user ACCOUNT/NAME.
 
     Access keys, service keys, sessions and share links stop working. A name that is not an account
     refers to an IAM user in your own account.
@@ -120,7 +120,7 @@ def disable_user(user: UserArgument, common: ConnectionOptions) -> None:
 
 @app.command("enable")
 def enable_user(user: UserArgument, common: ConnectionOptions) -> None:
-    """Enable an account, or the IAM user ACCOUNT_ID/NAME.
+    """Enable an account, or the IAM user ACCOUNT/NAME.
 
     Access keys and service keys work again. Earlier sessions and share links stay revoked.
     """
@@ -131,7 +131,7 @@ def enable_user(user: UserArgument, common: ConnectionOptions) -> None:
 def _set_status(client: AdminClient, user: str, *, is_disabled: bool) -> None:
     account_id, slash, name = user.rpartition("/")
     if not name or (slash and not account_id):
-        raise typer.BadParameter("specify the user as NAME or ACCOUNT_ID/NAME")
+        raise typer.BadParameter("specify the user as NAME or ACCOUNT/NAME")
     if not slash:
         try:
             client.request("PATCH", "users", name, body={"disabled": is_disabled})

@@ -190,7 +190,7 @@ async def revoke_user(context: ServiceContext, name: str) -> None:
     if requester is None:
         raise NoSuchUser(
             f"There is no enabled user named {name}. If you meant an IAM user, use the format "
-            "ACCOUNT_ID/NAME."
+            "ACCOUNT/NAME."
         )
     await _revoke(context, Scope.USER, user_id_of(requester))
 

@@ -20,6 +20,7 @@ from rucket.model.records import BucketStatistics
 from rucket.service.admin.bucket_senders import find_senders
 from rucket.service.admin.name_search import search_buckets, search_iam_users
 from rucket.service.admin.quotas import quota_view
+from rucket.service.admin.user_names import resolve_account_id
 from rucket.service.authorization.acl_modes import acl_mode, applies_public_acls, is_public
 from rucket.service.authorization.admin_actions import authorize_admin_action, is_in_root_account
 from rucket.service.authorization.decision import authorize_action, decide_action, enforce
@@ -190,12 +191,13 @@ async def _set_user_status(context: ServiceContext, request: Request) -> Respons
     """Disables or enables a user with all its access keys, service keys and sessions."""
     status, name = decode_document(await request.body(), UserStatus), request.path_params["name"]
     user: User | None
-    if status.account_id in ("", requester_of(request).account_id):
+    account_id = status.account_id and resolve_account_id(context, status.account_id)
+    if account_id in ("", requester_of(request).account_id):
         user = _authorized_user(context, request, name, status)
     else:
         # This action can already disable and enable the whole account.
         authorize_admin_action(context.settings, access_to(request, "admin:UpdateUser"))
-        user = find_iam_user(context, status.account_id, name)
+        user = find_iam_user(context, account_id, name)
     if user is None:
         raise NoSuchUser(
             f"Account {status.account_id} has no IAM user named {name}. Run `rucket admin user "

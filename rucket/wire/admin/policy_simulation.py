@@ -13,6 +13,7 @@ import msgspec
 from rucket.model.errors import InvalidArgument, NoSuchUser
 from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 from rucket.policy.requester import ANONYMOUS
+from rucket.service.admin.user_names import stored_user_name
 from rucket.service.authorization.decision import Decision, decide
 from rucket.service.authorization.explanations import explain
 from rucket.service.identity.policy_principals import with_draft_policy
@@ -120,9 +121,11 @@ def _request(context: ServiceContext, simulation: Simulation, requester: Request
     now_ms = context.clock.wall_ms()
     headers = {}
     if simulation.user:
-        found = find_requester(context, simulation.user)
+        found = find_requester(context, stored_user_name(context, simulation.user))
         if found is None:
-            raise NoSuchUser
+            raise NoSuchUser(
+                f"There is no user {simulation.user}. Specify an IAM user as ACCOUNT/NAME."
+            )
         requester = found
     if not requester.is_anonymous:
         headers = {"authorization": "AWS4-HMAC-SHA256", "x-amz-date": format_basic(now_ms)}

@@ -12,6 +12,7 @@ from msgspec import UNSET, UnsetType
 from starlette.responses import Response
 
 from rucket.model.errors import InvalidArgument, NoSuchAccessKey, NoSuchUser
+from rucket.service.admin.user_names import stored_user_name
 from rucket.service.identity import service_keys
 from rucket.service.identity.principals import resolve_user
 from rucket.service.identity.service_key_changes import authorize_key_id, change_service_key
@@ -127,10 +128,10 @@ def _owner(
     """Authorizes the request and returns the owner of the keys. The owner is the user with the
     given name, or the requester if no name is given.
     """
-    owner = find_requester(context, name) if name else access.requester
+    owner = find_requester(context, stored_user_name(context, name)) if name else access.requester
     authorize_key_action(context.settings, access, owner, needs_admin=needs_admin)
     if owner is None:
-        raise NoSuchUser(f"There is no user {name}. Specify an IAM user as ACCOUNT_ID/NAME.")
+        raise NoSuchUser(f"There is no user {name}. Specify an IAM user as ACCOUNT/NAME.")
     if owner.role_arn:
         raise InvalidArgument("A role cannot own service keys. Specify a user.")
     return owner

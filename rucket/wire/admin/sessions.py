@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument
+from rucket.service.admin.user_names import stored_user_name
 from rucket.service.sessions import revocation
 from rucket.service.sessions.key_rotation import SessionKeys
 from rucket.wire.admin.documents import decode_document, json_response
@@ -48,7 +49,7 @@ async def _revoke(context: ServiceContext, request: Request) -> Response:
         case Revocation(str(access_key_id), None, None, None, None, all=False):
             await revocation.revoke_session(context, access_key_id)
         case Revocation(None, str(user), None, None, None, all=False):
-            await revocation.revoke_user(context, user)
+            await revocation.revoke_user(context, stored_user_name(context, user))
         case Revocation(None, None, str(role_arn), None, None, all=False):
             await revocation.revoke_role(context, role_arn)
         case Revocation(None, None, None, str(issuer), subject, all=False):

@@ -246,7 +246,7 @@ Rucket {VERSION} is ready.
   root user          access key {settings.auth.access_key}, {origin}
 
   try                aws --endpoint-url {server.endpoint} s3 ls
-  create a user      rucket admin user create NAME -e {server.endpoint}
+  create an account  rucket admin user create NAME -e {server.endpoint}
   stop               Ctrl-C
 {setup}"""
     with contextlib.suppress(OSError):  # standard output may be closed

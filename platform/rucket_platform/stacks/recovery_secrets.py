@@ -168,7 +168,7 @@ def save_reminder(workspace: Workspace, collect: Callable[[], Mapping[str, Any]]
     """Return a request to save the secrets, unless this machine has saved the current secrets."""
     receipt = _receipt(workspace)
     if not receipt.exists():
-        problem = "have not been saved from this machine"
+        problem = "have not been saved yet, according to this machine's records"
     elif receipt.read_bytes() != digest(_text(collect())).encode():
         problem = "have changed since you saved them"
     else:

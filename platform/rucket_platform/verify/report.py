@@ -98,7 +98,7 @@ def summary_lines(run: Run) -> list[str]:
     """Return a line for each area and each cause, followed by the verdict."""
     lines = [f"{area:<20}{_area_tally(results)}" for area, results in run.areas.items()]
     if run.unselected:
-        lines += _wrapped(f"{'Not selected':<20}", ", ".join(run.unselected))
+        lines += [f"{'Not selected':<20}{len(run.unselected)} checks"]
     if run.unjudged:
         lines += _wrapped(f"{'Not judged':<20}", ", ".join(one.title for one in run.unjudged))
     if graded := run.areas.get(Area.GUARANTEES):

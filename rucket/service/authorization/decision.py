@@ -124,7 +124,7 @@ class Reason(enum.Enum):
         "user's account"
     )
     USER_HAS_NO_POLICY = (
-        "no policy of the user allows it, and the bucket does not grant enough access on its own"
+        "no policy of the user allows it, and no bucket policy or ACL is enough on its own"
     )
     POLICY_IS_OWNERS = "only the bucket's owner can manage the bucket policy"
     NOTHING = "the requester is not the owner, and neither the bucket policy nor an ACL allows it"

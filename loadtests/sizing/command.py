@@ -25,7 +25,9 @@ from rucket_platform.targets.product import identify
 from rucket_platform.targets.selection import add_options, external_target
 from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
+from rucket_platform.wait import poll
 lazy from loadtests.sizing.model import Goal, Hardware, check_node_counts, size
+lazy from loadtests.sizing.readings import check_nodes, read_nodes
 lazy from loadtests.sizing.report import read_measurement, report_files, report_text, verdict_of
 lazy from loadtests.sizing.trial import run_trial
 lazy from rucket_platform.targets.local_cluster import NodeLocation, combined_target, local_cluster
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Target
 
 _USERS = 64
+_START_TIMEOUT_S = 60.0
 _VOLUME = re.compile(r"(\d{1,9}(?:\.\d{1,9})?) ?([kmgtp])(i?)b", re.ASCII | re.IGNORECASE)
 
 
@@ -230,7 +233,18 @@ def _target(options: argparse.Namespace, test: LoadTest, progress: Progress) -> 
             target = identify(combined_target(cluster.start()))
         if not target.metrics:
             raise LoadTestError("the stack publishes no metrics. Pass their URLs with --metrics.")
+        if not (options.endpoint or options.stack):
+            # The metrics of a new node lag behind its readiness. The trial reports what remains.
+            poll(lambda: _is_measurable(target), timeout_s=_START_TIMEOUT_S)
         yield target
+
+
+def _is_measurable(target: Target) -> bool:
+    try:
+        check_nodes(read_nodes(target.metrics))
+    except LoadTestError:
+        return False
+    return True
 
 
 def _print(text: str) -> None:

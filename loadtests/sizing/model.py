@@ -3,7 +3,8 @@
 The CPU time of a request has two parts, which scale differently with the number of nodes:
 
 - Every node applies every command, so the cost in the node process is not divided among the nodes.
-  On the leader, that cost grows with each follower. The process can use only one core.
+  On the leader, that cost grows with each follower. The process can use only one core. Most of its
+  work is done once per batch, and batches grow when the process becomes the bottleneck.
 - The gateways of all nodes share the requests. Their work grows when replicas and fragments must
   travel between more nodes.
 
@@ -32,6 +33,11 @@ if TYPE_CHECKING:
     from loadtests.sizing.measurement import Measurement
     from loadtests.sizing.storage import Space, Work
 
+SATURATED_SHARE = 0.8
+_BATCH_WORK = 15
+"""The writer's work for a batch, relative to its work for each command in the batch."""
+_BATCHED_USERS_SHARE = 0.3
+"""The share of the users whose commands form a batch while they all wait for the writer."""
 _FOLLOWER_WORK = 0.05
 """The leader's work for each follower, relative to its work for logging and applying a command."""
 _PEER_IDLE_WORK = 0.2
@@ -107,24 +113,38 @@ class Goal:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """How much of a resource a node uses. `per_request` is None if it was not measured."""
+    """How much of a resource a node uses.
+
+    Attributes:
+        per_request: None if the cost was not measured.
+        writer_s: The CPU time of the node process per request, in addition to `per_request`. That
+            process never takes more than one core, because it forms larger batches instead.
+    """
 
     resource: Resource
     available: float
     per_request: float | None
     basis: Basis
     fixed: float = 0.0
+    writer_s: float = 0.0
 
     def at(self, rate: float) -> float | None:
         """Return the usage at a request rate."""
-        return None if self.per_request is None else self.fixed + self.per_request * rate
+        if self.per_request is None:
+            return None
+        return self.fixed + self.per_request * rate + min(1.0, self.writer_s * rate)
 
     @property
     def capacity(self) -> float:
         """The rate at which the resource runs out. It is infinite if no cost is known."""
-        if self.fixed >= self.available:
-            return 0.0
-        return (self.available - self.fixed) / self.per_request if self.per_request else math.inf
+        free, cost = self.available - self.fixed, self.per_request or 0.0
+        return max(_rate_for(free, cost + self.writer_s), _rate_for(free - 1, cost))
+
+
+def _rate_for(free: float, per_request: float) -> float:
+    if free <= 0:
+        return 0.0
+    return free / per_request if per_request else math.inf
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,17 +258,33 @@ class _Scaling:
 
     def cpu_demands(self) -> Iterator[Demand]:
         costs, cores, basis = self._costs, self._hardware.cores, self._basis
+
+        def all_cores(resource: Resource, cost: NodeCost) -> Demand:
+            others_s = cost.request.gateways + cost.request.background
+            return Demand(resource, cores, others_s, basis, cost.idle.total, cost.request.writer)
+
         leader = self._node_cost(costs.leader, is_leader=True)
-        idle, request = leader.idle, leader.request
         if costs.follower is None:
-            yield Demand(Resource.CPU, cores, request.total, basis, idle.total)
+            yield all_cores(Resource.CPU, leader)
         else:
-            yield Demand(Resource.LEADER_CPU, cores, request.total, basis, idle.total)
-            follower = self._node_cost(costs.follower, is_leader=False)
-            yield Demand(Resource.CPU, cores, follower.request.total, basis, follower.idle.total)
-        one_core = min(1.0, cores)
-        yield Demand(Resource.WRITER, one_core, request.writer, basis, idle.writer)
+            yield all_cores(Resource.LEADER_CPU, leader)
+            yield all_cores(Resource.CPU, self._node_cost(costs.follower, is_leader=False))
+        idle, request, one_core = leader.idle, leader.request, min(1.0, cores)
         yield Demand(Resource.BACKGROUND, one_core, request.background, basis, idle.background)
+        batching = self._batching()
+        writer_basis = basis if batching == 1 else Basis.EXTRAPOLATED
+        yield Demand(
+            Resource.WRITER, one_core, request.writer * batching, writer_basis, idle.writer
+        )
+
+    def _batching(self) -> float:
+        """Return the share of its measured cost that the writer has once it is the bottleneck."""
+        measured, leader = self._measured, self._costs.leader
+        busy_cores = leader.idle.writer + leader.request.writer * measured.rate
+        if self._costs.batch_size is None or busy_cores >= SATURATED_SHARE:
+            return 1.0
+        full_size = max(self._costs.batch_size, measured.concurrency * _BATCHED_USERS_SHARE)
+        return (1 + _BATCH_WORK / full_size) / (1 + _BATCH_WORK / self._costs.batch_size)
 
     def _node_cost(self, cost: NodeCost, *, is_leader: bool) -> NodeCost:
         old_count, count, follower = self._old_count, self._count, self._costs.follower

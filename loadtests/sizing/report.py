@@ -11,7 +11,7 @@ from loadtests.errors import LoadTestError
 from loadtests.outcome import FILE_NAME
 from loadtests.presentation import table_text
 from loadtests.sizing.measurement import Measurement
-from loadtests.sizing.model import Basis, Resource
+from loadtests.sizing.model import SATURATED_SHARE, Basis, Resource
 from loadtests.sizing.storage import Layout
 from rucket_platform.errors import UnreadableFile
 from rucket_platform.reports.content import Facts, Items, Report, Section, Table, Verdict
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 FORMAT_VERSION = 1
 _SHOWN_COUNTS = (3, 4, 6, 9, 12)
-_SATURATED_SHARE = 0.8
 _US_PER_S = 1_000_000
 
 
@@ -74,7 +73,7 @@ def verdict_of(sizing: Sizing) -> Verdict:
             "Use faster cores, or divide the buckets among several stores."
         )
     if chosen.meets(goal):
-        return Verdict(None, f"{nodes} can serve {wanted}. {limit}")
+        return Verdict(passed=True, sentence=f"{nodes} can serve {wanted}. {limit}")
     if len(sizing.estimates) > 1:
         nodes = f"No node count is enough. The best choice, {nodes},"
     return Verdict(
@@ -256,13 +255,13 @@ def _is_saturated(measured: Measurement) -> bool:
     nodes = [cost for cost in (costs.leader, costs.follower) if cost is not None]
     writer = costs.leader.idle.writer + costs.leader.request.writer * measured.rate
     busiest = max(_busy_cores(cost, measured) for cost in nodes)
-    return max(writer, busiest / costs.cores) >= _SATURATED_SHARE
+    return max(writer, busiest / costs.cores) >= SATURATED_SHARE
 
 
 def _is_measured(sizing: Sizing) -> bool:
     """Return whether the trial itself reached the bottleneck of the chosen store."""
     measured, chosen = sizing.measurement, sizing.chosen
-    is_reached = measured.rate >= _SATURATED_SHARE * chosen.capacity
+    is_reached = measured.rate >= SATURATED_SHARE * chosen.capacity
     return is_reached and chosen.demands[0].basis is Basis.MEASURED
 
 
@@ -301,6 +300,11 @@ def _extrapolations(sizing: Sizing) -> Iterator[str]:
         yield f"from {_number(measured.rate)} requests per second to {_number(goal.capacity)}"
     if layout.coding_of(workload.largest_bytes) != old.coding_of(workload.largest_bytes):
         yield f"from {old} for large objects to {layout}"
+    if costs.batch_size and sizing.chosen.bottleneck is Resource.WRITER:
+        yield (
+            f"the writer's limit assumes {measured.concurrency} concurrent requests. More would "
+            "form larger batches, which raise the limit"
+        )
     low, high = sorted((layout.inline_bytes_max, old.inline_bytes_max))
     if low < high and any(last > low and first <= high for (first, last), _ in workload.sizes):
         yield "objects of 1 to 8 KiB are stored inline only with up to five nodes"

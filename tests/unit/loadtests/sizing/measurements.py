@@ -29,7 +29,7 @@ def measurement(load=None, writer_us=200, gateways_us=200, **changes):
         disks=DiskCost(0, 0.3, 0, 30_000),
         network_bytes=10_000,
         memory_bytes=2e8,
-        batch_size=16,
+        batch_size=20,
         shares_host=False,
     )
     rate = 0.48 / leader.request.total

@@ -50,6 +50,17 @@ def test_neither_nodes_nor_cores_help_a_saturated_writer():
     assert "neither more nodes nor more cores" in verdict.sentence
 
 
+def test_small_batches_in_the_trial_do_not_make_the_writer_the_limit():
+    measured = measurement(writer_us=400, gateways_us=600, batch_size=2)
+
+    chosen = sized(measured, [3], cores=4).chosen
+
+    # The writer takes one core, which would suffice for only 2,475 requests at the measured cost.
+    assert chosen.bottleneck is Resource.LEADER_CPU
+    assert chosen.capacity == pytest.approx(2.98 / 600e-6)
+    assert chosen.demands[0].at(chosen.capacity) == pytest.approx(4)
+
+
 def test_reads_get_the_fewest_nodes_that_leave_the_headroom():
     counts = [
         sized(READS, goal={"rate": 40_000, "utilization": share}).chosen.layout.node_count

@@ -63,6 +63,7 @@ nav:
           - guides/import-sources.md
       - Plan and deploy:
           - guides/layouts.md
+          - guides/sizing.md
           - guides/choosing.md
           - guides/deploy.md
           - guides/production.md

@@ -60,9 +60,9 @@ bench-cluster: .venv/installed ## Run workload files on three nodes, and on othe
 bench-database-sizing: .venv/installed ## Count PostgreSQL's statements, traffic, connections and size with 3, 9 and 13 nodes
 	@.venv/bin/python -m loadtests.bench.database_sizing $(ARGS)
 
-.PHONY: bench-growth
-bench-growth: .venv/installed ## Measure the throughput of 1 to 7 nodes with equal CPU shares, and estimate the limits of larger clusters (needs root)
-	@.venv/bin/python -m loadtests.bench.growth $(ARGS)
+.PHONY: bench-sizing
+bench-sizing: .venv/installed ## Measure the errors of `rucketctl load size` on two clusters with different CPU shares (needs root)
+	@.venv/bin/python -m loadtests.bench.sizing $(ARGS)
 
 .PHONY: bench-budget
 bench-budget: .venv/installed ## Count the system calls, messages and syncs of one request to a cluster (needs strace)

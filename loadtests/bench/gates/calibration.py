@@ -6,16 +6,11 @@ calibration time makes costs comparable. The workload resembles the work of a Py
 
 import hashlib
 import json
-import subprocess
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from statistics import median
 
 ROUND_COUNT = 5
 REPEAT_COUNT = 40
-PAUSE_S = 0.1
 BODY = bytes(range(256)) * 256
 RECORD = {f"name-{n}": [n, f"value-{n}" * 3, {"inner": n / 7}] for n in range(60)}
 
@@ -34,30 +29,3 @@ def _time_workload_s() -> float:
         joined = "\n".join(f"{name.upper()}:{found[name]}" for name in names)
         hashlib.sha256(joined.encode() + BODY).hexdigest()
     return time.process_time() - started
-
-
-@contextmanager
-def background_calibration() -> Iterator[list[float]]:
-    """Run the calibration workload in a background process, which uses about a tenth of a core.
-
-    The workload's median CPU time is appended to the yielded list when the context exits.
-    """
-    found: list[float] = []
-    command = [sys.executable, "-m", "loadtests.bench.gates.calibration"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            yield found
-        finally:
-            process.terminate()
-            lines, _ = process.communicate()
-    found.append(median(map(float, lines.splitlines())))
-
-
-def _print_timings_forever() -> None:
-    while True:
-        print(_time_workload_s(), flush=True)  # noqa: T201 -- the parent process reads this
-        time.sleep(PAUSE_S)
-
-
-if __name__ == "__main__":
-    _print_timings_forever()

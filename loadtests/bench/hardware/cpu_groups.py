@@ -56,6 +56,11 @@ class CpuGroup:
         (self._directory / "cpu.cfs_period_us").write_text(str(period_us))
         (self._directory / "cpu.cfs_quota_us").write_text(str(-1 if quota is None else quota))
 
+    def prioritize(self) -> None:
+        """Let the cgroup get its whole quota, even if other programs keep the machine busy."""
+        name, weight = ("cpu.weight", 10_000) if self._is_unified else ("cpu.shares", 102_400)
+        (self._directory / name).write_text(str(weight))
+
     def remove(self) -> None:
         """Wait for the cgroup's processes to exit, then delete the cgroup."""
         remove_group(self._directory)

@@ -1,1 +1,0 @@
-"""Benchmarks how throughput scales with the number of nodes."""

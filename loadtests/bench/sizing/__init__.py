@@ -1,0 +1,1 @@
+"""Measures the errors of `rucketctl load size`."""

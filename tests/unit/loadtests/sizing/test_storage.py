@@ -9,9 +9,10 @@ from loadtests.sizing import storage
 from loadtests.sizing.storage import Layout, space_for, work_of
 from loadtests.workload import GIB, KIB, MIB, Workload
 from rucket.cluster.erasure import parse_profile
+from rucket.cluster.placement import ClusterMap, Policy
 from rucket.config.tables.cluster import ClusterSettings
+from rucket.model.records import ClusterNode
 from rucket.service.s3.ingest import fits_inline
-from tests.unit.cluster.test_disk_placement import map_of
 from tests.unit.loadtests.sizing.measurements import workload
 
 
@@ -22,7 +23,9 @@ def default(name):
 @pytest.mark.parametrize("disk_count", [1, 2, 3, 4, 12])
 def test_the_coding_is_what_a_new_cluster_selects(disk_count):
     for node_count in range(3, 15):
-        profile = map_of([disk_count] * node_count).profile_for(parse_profile(default("fragments")))
+        nodes = [ClusterNode(f"n{n}", "", disk_count=disk_count) for n in range(node_count)]
+        cluster_map = ClusterMap(nodes, Policy(is_nested=True, is_per_disk=True))
+        profile = cluster_map.profile_for(parse_profile(default("fragments")))
 
         expected = profile and (profile.data_count, profile.parity_count)
         assert Layout(node_count, disk_count).coding == expected, node_count

@@ -346,9 +346,9 @@ PLANTED_BUGS = {
         _returning("next", FullSync, value=([], None)), PositionAheadError
     ),
     "changes from the future count as applied": _in_conflicts(
-        _accept_changes_from_the_future, PositionAheadError
+        _accept_changes_from_the_future, PositionAheadError, 15
     ),
-    "tombstones are purged once they are sent": _in_conflicts(_purge_early, PositionAheadError, 3),
+    "tombstones are purged once they are sent": _in_conflicts(_purge_early, PositionAheadError, 26),
     "tombstones are ignored": _in_conflicts(
         _returning("find_tombstone", version_merging), PositionAheadError
     ),

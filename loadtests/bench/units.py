@@ -1,19 +1,10 @@
-"""Parses and formats the sizes and numbers that benchmarks accept."""
+"""The units and the numeric options that benchmarks share."""
 
 import argparse
 from collections.abc import Callable
 
 KIB = 1024
 MIB = 1024 * KIB
-SIZE_UNITS = {"": 1, "B": 1, "KiB": KIB, "MiB": MIB}
-
-
-def format_size(size_bytes: int) -> str:
-    """Format a size, using the largest unit that divides it evenly."""
-    for unit in ("MiB", "KiB"):
-        if size_bytes % SIZE_UNITS[unit] == 0:
-            return f"{size_bytes // SIZE_UNITS[unit]} {unit}"
-    return f"{size_bytes} B"
 
 
 def number_between(kind: type[int | float], low: float, high: float) -> Callable[[str], float]:

@@ -145,6 +145,7 @@ nav:
           - reference/networking.md
           - reference/database.md
           - reference/performance.md
+          - reference/operation-costs.md
   - Internals:
       - Design:
           - internals/architecture.md

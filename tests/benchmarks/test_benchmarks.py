@@ -65,6 +65,7 @@ def test_comparing_equal_regions_needs_few_bytes_and_constant_memory(tmp_path_fa
     "command",
     [
         "growth --objects 50 --rounds 1 --operations --only scrub",
+        "operations --shrink 200 --only deletions|long_history",
         "region_comparison 100",
         "request_path --only DELETE",
     ],

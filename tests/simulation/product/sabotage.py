@@ -235,6 +235,11 @@ def forget_uploads(patch):
     patch(ChangeQueue, "resume_mark", lambda _, position: position)
 
 
+def ignore_tombstones(patch):
+    """Merges versions that were deleted. Few seeds find this bug, so it has a story."""
+    patch(version_merging, "find_tombstone", lambda *_: None)
+
+
 def _skip_the_trimmed_log(patch):
     async def continue_from_here(stream, _reason):
         stream._connection.position = await stream._tasks.run_blocking(stream._applied)
@@ -349,9 +354,6 @@ PLANTED_BUGS = {
         _accept_changes_from_the_future, PositionAheadError, 15
     ),
     "tombstones are purged once they are sent": _in_conflicts(_purge_early, PositionAheadError, 26),
-    "tombstones are ignored": _in_conflicts(
-        _returning("find_tombstone", version_merging), PositionAheadError
-    ),
     "the last writer has always seen everything": _in_conflicts(
         _returning("had_seen", version_merging, null_versions, value=True), WriteLostError
     ),

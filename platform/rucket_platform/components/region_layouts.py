@@ -38,10 +38,7 @@ def _layout(
         stack=stack,
         replicas=sorted(one.s3_region for one in topology.regions) if topology.replicate else [],
         nodes=[node.name for node in region.nodes],
-        buckets={
-            bucket.name: bucket.force_destroy and not topology.is_declared_elsewhere(bucket, region)
-            for bucket in region.buckets
-        },
+        buckets=dict.fromkeys((bucket.name for bucket in region.buckets), False),
         identities=_identities(region),
         device_conflict=_device_conflict(region),
     )

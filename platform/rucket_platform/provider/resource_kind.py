@@ -44,30 +44,20 @@ class PartialCreateError(SubstrateError):
         self.resource_id, self.state = resource_id, state
 
 
-class ResourceKind(ABC):
-    """The check, diff and CRUD operations of a resource type.
+class ItemKind(ABC):
+    """Compares, reads and changes one type of resource, or one type of item in a `Contents`.
+
+    The engine never calls the kind of an item, and only the plan deletes an item.
 
     Attributes:
-        token: The Pulumi type token.
         inputs: Maps the name of each input to whether it is required.
-        secrets: The names of the properties that are encrypted in the state.
         desired: The desired values for properties that are observed rather than declared. These
             properties can drift, and an update restores them. They are treated as inputs, so that
             a preview shows `"dead" => "running"`.
     """
 
-    token: str
     inputs: Mapping[str, bool]
-    secrets: frozenset[str] = frozenset()
     desired: Mapping[str, Any] = {}
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """Validate the inputs, and return an error message for each invalid property.
-
-        The default accepts all inputs, because most are validated as part of the topology.
-        """
-        del inputs
-        return {}
 
     @abstractmethod
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
@@ -89,6 +79,26 @@ class ResourceKind(ABC):
     @abstractmethod
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Update the resource in place and return its new state."""
+
+
+class ResourceKind(ItemKind):
+    """A type that the engine knows, and that it therefore also checks and deletes.
+
+    Attributes:
+        token: The Pulumi type token.
+        secrets: The names of the properties that are encrypted in the state.
+    """
+
+    token: str
+    secrets: frozenset[str] = frozenset()
+
+    def check(self, inputs: Properties) -> dict[str, str]:
+        """Validate the inputs, and return an error message for each invalid property.
+
+        The default accepts all inputs, because most are validated as part of the topology.
+        """
+        del inputs
+        return {}
 
     @abstractmethod
     def delete(self, resource_id: str, state: Properties) -> None:

@@ -170,7 +170,6 @@ class Bucket(plain_fields.Bucket):
     """A declared bucket.
 
     Attributes:
-        force_destroy: Whether the bucket may be deleted while it contains objects.
         settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
         routing: The declared `ROUTING_SETTINGS`.
         is_retained: Whether the bucket stays on the server when it is no longer declared.
@@ -322,15 +321,6 @@ class Topology(plain_fields.Stack):
         """Return all regions, starting with the region that has a node on the given host."""
         return sorted(
             self.regions, key=lambda region: host not in {node.host for node in region.nodes}
-        )
-
-    def is_declared_elsewhere(self, declared: Bucket | User, region: Region) -> bool:
-        """Whether a region that replicates with `region` declares the same bucket or user."""
-        return self.replicate and any(
-            type(entry) is type(declared) and entry.name == declared.name
-            for other in self.regions
-            if other.name != region.name
-            for entry in (*other.buckets, *other.users)
         )
 
     @property

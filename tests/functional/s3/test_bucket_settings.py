@@ -180,7 +180,8 @@ def as_root(target: Target, root_credentials) -> Connection:
 @pytest.fixture
 def root_bucket(as_root: Connection) -> Iterator[str]:
     yield "stack-bucket"
-    BucketKind(as_root).delete("stack-bucket", {})
+    with Buckets(as_root) as buckets:
+        buckets.delete("stack-bucket", force=False)
 
 
 def stack_inputs(name: str, **settings: Any) -> dict[str, Any]:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 from rucket_platform.provider.contents.bucket_access import implied_changes
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,
@@ -26,22 +26,21 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
     from rucket_platform.provider.properties import Properties
 
+# The server does not store the first field. The plan takes it from the ledger, and a diff shows it.
+_FIELDS: Final = ("force_destroy", *BUCKET_SETTINGS)
+
 
 class BucketKind(ItemKind):
     """Buckets of the region of a connection."""
 
-    inputs: Mapping[str, bool] = {
-        "bucket": True,
-        **dict.fromkeys(("force_destroy", *BUCKET_SETTINGS), False),
-    }
+    inputs: Mapping[str, bool] = {"bucket": True, **dict.fromkeys(_FIELDS, False)}
 
     def __init__(self, connection: Connection | None) -> None:
         self._connection = connection
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the bucket if its name changes, and apply all other changes in place."""
-        in_place = changed(("force_destroy", *BUCKET_SETTINGS), state, inputs)
-        effects = dict.fromkeys(in_place, Effect.UPDATE)
+        effects = dict.fromkeys(changed(_FIELDS, state, inputs), Effect.UPDATE)
         return effects | dict.fromkeys(changed(("bucket",), state, inputs), Effect.REPLACE)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
@@ -61,24 +60,16 @@ class BucketKind(ItemKind):
                     return None
                 observed = observe(buckets, self._admin(), resource_id, _declared(inputs))
         except ServerUnreachable:
-            if not state:
-                raise
             return ReadResult(state, inputs)
-        declared = inputs if state else {"bucket": resource_id, "force_destroy": False}
-        return ReadResult({**declared, **observed}, declared)
+        return ReadResult({**inputs, **observed}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""
+        """Apply the changed settings."""
         changes = {key: inputs.get(key) for key in changed(BUCKET_SETTINGS, state, inputs)}
         with self._buckets() as buckets:
             changes |= implied_changes(buckets, resource_id, state, inputs)
             configure(buckets, self._admin(), resource_id, changes)
         return dict(inputs)
-
-    def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the bucket. A non-empty bucket is deleted only with `force_destroy`."""
-        with self._buckets() as buckets:
-            buckets.delete(resource_id, force=bool(state.get("force_destroy")))
 
     def _admin(self) -> AdminClient:
         return AdminClient(require_connection(self._connection))

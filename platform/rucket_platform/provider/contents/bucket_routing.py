@@ -14,9 +14,9 @@ from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ServerUnreachable
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     ResourceKind,
     changed,

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient, UserRecord
 from rucket_platform.clients.limit_state import Limits
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,

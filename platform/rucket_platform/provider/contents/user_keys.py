@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import ResourceRefused, ServerUnreachable, SubstrateError
 from rucket_platform.provider.contents.derived_keys import derive_key
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.known_keys import (
     existing_keys,
     known_keys,
@@ -24,6 +23,7 @@ from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,

@@ -42,8 +42,8 @@ class RegionLayout:
         directory: The parent of the node directories on this machine.
         hosts: The properties of each node's host.
         volumes: The chart values that decide which volumes the pods use.
-        buckets: For each declared bucket, whether removing the declaration deletes the objects.
-            A state without a ledger has no other record of the buckets.
+        buckets: The declared buckets, of which a state without a ledger has no other record. Only
+            such a state has the value True, which permits the erasure of a bucket.
         identities: The declared accounts and IAM resources, such as ``groups/ops``, in lower case.
         device_conflict: Describes devices that would get the same number at the region's first
             start, although they share no storage class. Empty if there are none.

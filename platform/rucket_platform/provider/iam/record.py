@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,

@@ -18,7 +18,6 @@ from rucket_platform.clients.limit_state import Limits
 from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.provider.iam.attributes import Permissions, apply_tags, tags_of
 from rucket_platform.provider.iam.record import require_managed
-from rucket_platform.provider.item_kind import ItemKind
 from rucket_platform.provider.known_keys import (
     existing_keys,
     known_keys,
@@ -28,6 +27,7 @@ from rucket_platform.provider.known_keys import (
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import (
     Effect,
+    ItemKind,
     ReadResult,
     changed,
     require_connection,

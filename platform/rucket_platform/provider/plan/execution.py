@@ -18,6 +18,7 @@ from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.plan.ledger import Kind
 from rucket_platform.provider.plan.observation import IAM_KINDS, copy_link
 from rucket_platform.provider.plan.planning import Action
+from rucket_platform.provider.resource_kind import require_connection
 from rucket_platform.topology.model import ROUTING_SETTINGS
 from rucket_platform.wait import poll
 
@@ -54,7 +55,7 @@ def carry_out(
             for key_id in (key for key in removal.parts if key not in kept_keys):
                 _revoke(entry.kind, entry.name, key_id, region)
         case Action.ERASE:
-            BucketKind(region).delete(entry.name, {"force_destroy": True})
+            _delete_bucket(entry.name, region, erases=True)
             _logger.warning("Erased all objects in %s in region %s.", entry, removal.region)
         case Action.DELETE:
             _delete(removal, region)
@@ -64,7 +65,7 @@ def _delete(removal: Removal, region: Connection) -> None:
     entry = removal.entry
     match entry.kind:
         case Kind.BUCKET:
-            BucketKind(region).delete(entry.name, {})
+            _delete_bucket(entry.name, region, erases=False)
         case Kind.USER:
             IamUserKind(region).delete(entry.name, {})
         case Kind.ACCOUNT:
@@ -73,6 +74,11 @@ def _delete(removal: Removal, region: Connection) -> None:
             AdminClient(region).delete_service_key(copy_link(entry).access_key_id)
         case kind:
             IAM_KINDS[kind](region).delete(entry.name, {})
+
+
+def _delete_bucket(name: str, region: Connection, *, erases: bool) -> None:
+    with Buckets(require_connection(region)) as buckets:
+        buckets.delete(name, force=erases)
 
 
 def _revoke(kind: Kind, user: str, key_id: str, region: Connection) -> None:

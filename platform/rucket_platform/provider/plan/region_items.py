@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from rucket_platform.provider.guards.key_backup import SavedKeys
-    from rucket_platform.provider.item_kind import ItemKind
     from rucket_platform.provider.properties import Properties
+    from rucket_platform.provider.resource_kind import ItemKind
 
 # A role can wait for another role that its trust policy names.
 _PARALLEL_ITEMS: Final = 32

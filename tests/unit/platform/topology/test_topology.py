@@ -95,21 +95,6 @@ def test_regions_that_replicate_talk_above_all_other_ports() -> None:
     assert [node.replication_port for node in ports] == [9014, 9014, 9200]
 
 
-def test_what_regions_that_replicate_declare_alike_is_the_same() -> None:
-    """A user called as a bucket isn't; nor is anything of regions on their own."""
-    second = {"buckets": [{"name": "photos"}], "users": [{"name": "papers"}]}
-    both = [{**REGION, "buckets": [{"name": "photos"}, {"name": "papers"}]}]
-    both.append({"name": "us", "nodes": members(2), **second})
-
-    together = read_topology(topology(replicate=True, regions=both))
-    apart = read_topology(topology(regions=both))
-
-    photos, papers = together.regions[0].buckets
-    assert together.is_declared_elsewhere(photos, together.regions[0])
-    assert not together.is_declared_elsewhere(papers, together.regions[0])
-    assert not apart.is_declared_elsewhere(photos, apart.regions[0])
-
-
 def test_one_endpoint_leads_to_all() -> None:
     """It needs regions with the same objects, or a single one."""
     assert read_topology(replicating(endpoint={"port": 9300.0})).endpoint_port == 9300

@@ -8,16 +8,16 @@ from __future__ import annotations
 import json
 import time
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from enum import StrEnum
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 import httpx
-from botocore.auth import S3SigV4Auth
-from botocore.awsrequest import AWSRequest
-from botocore.credentials import Credentials
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
+from rucket_platform.clients.signing import Signer, in_header, prepare
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.wait import poll
 
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 _TIMEOUT_S = 30.0
+_USERS_PER_PAGE = 500
 _COMPARISON_POLL_INTERVAL_S = 1.0
 # A comparison survives the restart of a node, whereas a new comparison reads all data again.
 _COMPARISON_OUTAGE_S = 180.0
@@ -541,6 +542,11 @@ class AdminClient:
         if self.find_service_key(access_key_id) is not None:
             self._request("DELETE", f"/service-keys/{quote(access_key_id, safe='')}")
 
+    def first_users(self) -> dict[str, UserRecord]:
+        """Return the first page of the users with separate accounts, by name."""
+        page = self._request("GET", f"/users?limit={_USERS_PER_PAGE}")
+        return {user["name"]: _parse_user(user) for user in page["users"]}
+
     def find_user(self, name: str) -> UserRecord | None:
         """Return the user with this name, or None if there is no such user."""
         try:
@@ -595,16 +601,7 @@ class AdminClient:
         base: str = "/_admin/v1",
         timeout_s: float = _TIMEOUT_S,
     ) -> dict[str, Any]:
-        url = f"{self._connection.endpoint}{base}{path}"
-        content = b"" if body is None else json.dumps(body).encode()
-        headers = {} if body is None else {"Content-Type": "application/json"}
-        request = AWSRequest(method=method, url=url, data=content, headers=headers)
-        credentials = Credentials(
-            self._connection.access_key_id,
-            self._connection.secret_access_key,
-            self._connection.session_token,
-        )
-        S3SigV4Auth(credentials, "s3", self._connection.s3_region).add_auth(request)
+        request = self._signed(method, f"{self._connection.endpoint}{base}{path}", body)
         try:
             with httpx.Client(
                 timeout=httpx.Timeout(_TIMEOUT_S, read=timeout_s),
@@ -613,8 +610,9 @@ class AdminClient:
                 verify=ssl_context_for(self._connection.authority),
                 transport=self._transport,
             ) as client:
-                headers = dict(request.headers.items())
-                response = client.request(method, url, content=content, headers=headers)
+                response = client.request(
+                    method, request.url, content=request.body, headers=request.headers
+                )
         except httpx.HTTPError as error:
             raise ServerUnreachable(
                 f"the region at {self._connection.endpoint} is not responding: {error}"
@@ -622,6 +620,28 @@ class AdminClient:
         if response.is_success:
             return dict(response.json()) if response.content else {}
         raise _api_error(response)
+
+    def _signed(self, method: str, url: str, body: Mapping[str, object] | None) -> SimpleNamespace:
+        """Sign without botocore, whose import costs more than all requests of a command."""
+        connection = self._connection
+        request = SimpleNamespace(
+            method=method,
+            url=str(httpx.URL(url)),
+            body=b"" if body is None else json.dumps(body).encode(),
+            headers={} if body is None else {"content-type": "application/json"},
+        )
+        keys = SimpleNamespace(
+            access_key=connection.access_key_id,
+            secret_key=connection.secret_access_key,
+            token=connection.session_token,
+        )
+        prepare(request, Signer(keys, connection.s3_region, datetime.now(UTC), flaw=""), in_header)
+        return request
+
+
+def belongs_to_root(bucket: Mapping[str, Any]) -> bool:
+    """Whether the root account owns a bucket from `AdminClient.buckets`."""
+    return bucket.get("owner") == "root"
 
 
 def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:

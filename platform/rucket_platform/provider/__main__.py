@@ -13,7 +13,7 @@ from typing import Any
 from rucket_platform.errors import ToolError
 from rucket_platform.provider.engine.operation import start_run
 from rucket_platform.provider.engine.sdk_check import importing_sdk
-from rucket_platform.tools.startup import trim_process
+from rucket_platform.tools.startup import defer_provider_imports, trim_process
 
 _USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
 
@@ -39,6 +39,7 @@ def _serve() -> None:
 def _load() -> Any:
     # The cyclic garbage collector would take a fifth of the import time and find nothing.
     gc.disable()
+    defer_provider_imports()
     try:
         with importing_sdk():
             from rucket_platform.provider.plugin import provider_handler  # noqa: PLC0415

@@ -6,6 +6,7 @@ yet known during a preview is `UNKNOWN`, Pulumi's sentinel string.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -29,10 +30,23 @@ def to_engine(values: Mapping[str, Any], secrets: frozenset[str]) -> dict[str, P
     A value is marked for encryption if its key is in `secrets`, however deeply it is nested.
     """
     return {
-        key: _wrapped(value, secrets).with_secret(key in secrets)
+        key: _wrapped(value, secrets, is_secret=key in secrets)
         for key, value in values.items()
         if value is not None
     }
+
+
+def packed(document: Mapping[str, Any]) -> str:
+    """Turn a large record that only the provider reads into one property.
+
+    The engine copies and logs each nested property several times in every run.
+    """
+    return json.dumps(document, sort_keys=True, separators=(",", ":"))
+
+
+def unpacked(value: str | Mapping[str, Any] | None) -> Properties:
+    """Invert `packed`. The record may also be missing, or be an ordinary property."""
+    return dict(json.loads(value) if isinstance(value, str) else value or {})
 
 
 def is_unknown(value: object) -> bool:
@@ -59,16 +73,15 @@ def _plain(value: PropertyValue) -> Any:
     raise TypeError(f"properties of type {type(inner).__name__} are not supported")
 
 
-def _wrapped(value: Any, secrets: frozenset[str]) -> PropertyValue:
+def _wrapped(value: Any, secrets: frozenset[str], *, is_secret: bool = False) -> PropertyValue:
     if isinstance(value, bool | str) or value is None:
-        return PropertyValue(value)
+        return PropertyValue(value, is_secret)
     if isinstance(value, int | float):
-        return PropertyValue(float(value))
+        return PropertyValue(float(value), is_secret)
     if isinstance(value, Mapping):
-        return PropertyValue(
-            {
-                str(key): _wrapped(item, secrets).with_secret(key in secrets)
-                for key, item in value.items()
-            }
-        )
-    return PropertyValue([_wrapped(item, secrets) for item in value])
+        fields = {
+            str(key): _wrapped(item, secrets, is_secret=key in secrets)
+            for key, item in value.items()
+        }
+        return PropertyValue(fields, is_secret)
+    return PropertyValue([_wrapped(item, secrets) for item in value], is_secret)

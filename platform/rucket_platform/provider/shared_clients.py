@@ -6,6 +6,8 @@ import threading
 from contextlib import ExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.provider.resource_kind import require_connection
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractContextManager
@@ -29,13 +31,14 @@ def sharing_clients(connection: Connection | None) -> Iterator[None]:
 
 
 def client_for[Client](
-    create: Callable[[Connection], AbstractContextManager[Client]], connection: Connection
+    create: Callable[[Connection], AbstractContextManager[Client]], connection: Connection | None
 ) -> AbstractContextManager[Client]:
-    """Return the shared client of a type, or a new client outside of `sharing_clients`."""
+    """Return the shared client for a ready node, or a new client outside of `sharing_clients`."""
+    ready = require_connection(connection)
     if (shared := _Shared.clients.get(id(connection))) is None:
-        return create(connection)
+        return create(ready)
     stack, clients = shared
     with _Shared.lock:
-        if create not in clients:
-            clients[create] = stack.enter_context(create(connection))
-    return nullcontext(clients[create])
+        if (key := (create, ready.endpoint)) not in clients:
+            clients[key] = stack.enter_context(create(ready))
+    return nullcontext(clients[key])

@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
+# Every `up` reads the policy, and the parser in Python is slow for a long file.
+_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+
 
 @dataclass(frozen=True, slots=True)
 class DataPolicy:
@@ -56,7 +59,7 @@ def read_data_policy(stack_file: Path) -> DataPolicy:
     if not stack_file.exists():
         return DataPolicy()
     try:
-        config = (yaml.safe_load(read_text(stack_file)) or {}).get("config") or {}
+        config = (yaml.load(read_text(stack_file), _LOADER) or {}).get("config") or {}
         topology, is_on_aws = config.get("rucket:topology"), "rucket:aws" in config
         if isinstance(topology, str):  # `pulumi config set` stores JSON as a string.
             topology = yaml.safe_load(topology)

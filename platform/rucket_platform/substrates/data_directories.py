@@ -89,8 +89,12 @@ def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
 
 def holds_store(path: str) -> bool:
     """Whether a server has initialized this data directory, and the directory is not retired."""
-    names = (_IDENTITY, _MACHINE_IDENTITY)
-    return content_of(path) == USED and any(file_status.exists(Path(path) / name) for name in names)
+    try:
+        names = {entry.name for entry in Path(path).iterdir()}
+    except OSError:
+        return False
+    identities = names & {_IDENTITY, _MACHINE_IDENTITY}
+    return _MARKER not in names and any(file_status.exists(Path(path, it)) for it in identities)
 
 
 def is_identified(directory: Path) -> bool:

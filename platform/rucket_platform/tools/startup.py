@@ -23,6 +23,15 @@ def defer_imports() -> None:
     sys.set_lazy_imports("all")
 
 
+def defer_provider_imports() -> None:
+    """Defer the imports, except those of Pulumi's SDK, whose compatibility is checked at once."""
+    sys.set_lazy_imports_filter(
+        lambda importer, name, *_: _is_platform_module(importer) and not name.startswith("pulumi")
+    )
+    sys.set_lazy_imports("all")
+    gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
+
+
 def prepare_program() -> None:
     """Defer the imports if this process is a Pulumi program, and not a library's user or a test."""
     if any(word.endswith("pulumi-language-python-exec") for word in sys.orig_argv):

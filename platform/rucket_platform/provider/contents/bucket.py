@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from rucket_platform.clients.connection import Connection
+    from rucket_platform.provider.contents.inventory import Inventory
     from rucket_platform.provider.properties import Properties
 
 # The server does not store the first field. The plan takes it from the ledger, and a diff shows it.
@@ -35,8 +36,8 @@ class BucketKind(ItemKind):
 
     inputs: Mapping[str, bool] = {"bucket": True, **dict.fromkeys(_FIELDS, False)}
 
-    def __init__(self, connection: Connection | None) -> None:
-        self._connection = connection
+    def __init__(self, connection: Connection | None, inventory: Inventory | None = None) -> None:
+        self._connection, self._inventory = connection, inventory
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the bucket if its name changes, and apply all other changes in place."""
@@ -54,9 +55,12 @@ class BucketKind(ItemKind):
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the bucket's declared settings. If the region is down, keep the recorded state."""
+        is_listed = self._inventory is not None and self._inventory.lists_own_bucket(resource_id)
+        if is_listed and not _declared(inputs):
+            return ReadResult(dict(inputs), inputs)
         try:
             with self._buckets() as buckets:
-                if not buckets.exists(resource_id):
+                if not (is_listed or buckets.exists(resource_id)):
                     return None
                 observed = observe(buckets, self._admin(), resource_id, _declared(inputs))
         except ServerUnreachable:
@@ -75,7 +79,7 @@ class BucketKind(ItemKind):
         return AdminClient(require_connection(self._connection))
 
     def _buckets(self) -> AbstractContextManager[Buckets]:
-        return client_for(Buckets, require_connection(self._connection))
+        return client_for(Buckets, self._connection)
 
 
 def _create(buckets: Buckets, name: str) -> None:

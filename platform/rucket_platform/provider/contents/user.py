@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from rucket_platform.clients.connection import Connection
+    from rucket_platform.provider.contents.inventory import Inventory
 
 _DETAILS = ("display_name", "email")
 
@@ -30,8 +31,8 @@ class UserKind(ItemKind):
 
     inputs: Mapping[str, bool] = {"user": True, **dict.fromkeys((*_DETAILS, *USER_LIMITS), False)}
 
-    def __init__(self, connection: Connection | None) -> None:
-        self._connection = connection
+    def __init__(self, connection: Connection | None, inventory: Inventory | None = None) -> None:
+        self._connection, self._inventory = connection, inventory
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the user if its name changes, and update declared details in place."""
@@ -75,11 +76,11 @@ class UserKind(ItemKind):
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the user's declared details. If the region is down, keep the recorded state."""
         try:
-            admin = self._admin()
-            if (record := admin.find_user(resource_id)) is None:
+            if (record := (self._inventory or self._admin()).find_user(resource_id)) is None:
                 return None
-            names = _limit_names(state) | _limit_names(inputs)
-            limits = Limits.of_user(admin, resource_id, is_iam=False).observe(names)
+            limits = {}
+            if names := _limit_names(state) | _limit_names(inputs):
+                limits = Limits.of_user(self._admin(), resource_id, is_iam=False).observe(names)
         except ServerUnreachable:
             if not state:
                 raise

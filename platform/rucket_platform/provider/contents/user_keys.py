@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from rucket_platform.clients.connection import Connection
+    from rucket_platform.provider.contents.inventory import Inventory
 
 _Key = dict[str, str]
 
@@ -52,8 +53,9 @@ class UserKeysKind(ItemKind):
         self,
         connection: Connection | None,
         saved_keys: Callable[[Properties], list[_Key]],
+        inventory: Inventory | None = None,
     ) -> None:
-        self._connection, self._saved_keys = connection, saved_keys
+        self._connection, self._saved_keys, self._inventory = connection, saved_keys, inventory
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Replace the keys if the user changes, and update everything else in place."""
@@ -72,7 +74,8 @@ class UserKeysKind(ItemKind):
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Forget the keys that were revoked. If the region is down, keep the recorded state."""
         try:
-            record = AdminClient(require_connection(self._connection)).find_user(resource_id)
+            users = self._inventory or AdminClient(require_connection(self._connection))
+            record = users.find_user(resource_id)
         except ServerUnreachable:
             return ReadResult(state, inputs)
         if record is None:

@@ -17,7 +17,6 @@ from rucket_platform.provider.resource_kind import (
     ItemKind,
     ReadResult,
     changed,
-    require_connection,
 )
 from rucket_platform.provider.shared_clients import client_for
 from rucket_platform.topology import IAM_PATH
@@ -128,7 +127,7 @@ class IamRecordKind(ItemKind):
         return self._observe(iam, record, {})
 
     def _iam(self) -> AbstractContextManager[IamClient]:
-        return client_for(IamClient, require_connection(self._connection))
+        return client_for(IamClient, self._connection)
 
     def _is_managed(self, record: Mapping[str, Any]) -> bool:
         return bool(record["Path"] == IAM_PATH)

@@ -160,7 +160,7 @@ class IamUserKind(ItemKind):
         return known_keys(recorded, lambda: self._saved_keys(inputs), record.access_key_ids)
 
     def _iam(self) -> AbstractContextManager[IamClient]:
-        return client_for(IamClient, require_connection(self._connection))
+        return client_for(IamClient, self._connection)
 
 
 def _declared(properties: Properties) -> set[str]:

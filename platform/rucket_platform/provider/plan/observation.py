@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from rucket_platform.clients.admin import belongs_to_root
 from rucket_platform.clients.boto_transport import send_through
 from rucket_platform.clients.bucket_state import observe
 from rucket_platform.clients.iam import IamClient
@@ -14,6 +15,7 @@ from rucket_platform.clients.limit_state import Limits
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import AdminApiError, ResourceRefused
 from rucket_platform.provider.contents.bucket_routing import ROUTING_DEFAULTS
+from rucket_platform.provider.contents.inventory import Inventory
 from rucket_platform.provider.iam.attributes import Permissions, tags_of
 from rucket_platform.provider.iam.group import IamGroupKind
 from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
@@ -71,7 +73,7 @@ def _is_joined(admin: AdminClient) -> bool:
 
 class _Reader:
     def __init__(self, admin: AdminClient) -> None:
-        self._admin = admin
+        self._admin, self._inventory = admin, Inventory(lambda: admin)
         self._clients = ExitStack()
         self._buckets: dict[str, dict[str, Any]] = {}
 
@@ -96,10 +98,6 @@ class _Reader:
         send_through(iam.client, self._admin.transport)
         return iam
 
-    @cached_property
-    def _own_buckets(self) -> set[str]:
-        return set(self._s3.names())
-
     def find(self, entry: Entry, *, in_full: bool) -> Found | None:
         """Return None if the thing is absent, or if it belongs to someone else."""
         match entry.kind:
@@ -116,7 +114,7 @@ class _Reader:
                 return self._find_record(entry, in_full=in_full)
 
     def _find_bucket(self, entry: Entry, *, in_full: bool) -> Found | None:
-        if entry.name not in self._own_buckets or (usage := self._buckets.get(entry.name)) is None:
+        if not belongs_to_root(usage := self._buckets.get(entry.name, {})):
             return None
         count = usage["object_count"] + usage.get("noncurrent_count", 0)
         found = Found(count, usage["size_bytes"] + usage.get("noncurrent_size_bytes", 0), count > 0)
@@ -136,7 +134,7 @@ class _Reader:
 
     def _find_account(self, entry: Entry, *, in_full: bool) -> Found | None:
         name = entry.name
-        record = self._admin.find_user(name)
+        record = self._inventory.find_user(name)
         if record is None or record.source == "config":
             return None
         owned = (key for key, bucket in self._buckets.items() if bucket["owner"] == name)

@@ -52,6 +52,7 @@ from rucket_platform.provider.plan.recording import (
     with_replicas,
 )
 from rucket_platform.provider.plan.situation import Situation
+from rucket_platform.provider.properties import packed, unpacked
 from rucket_platform.provider.removal.region_removal import lost_regions
 from rucket_platform.provider.resource_kind import require_connection
 from rucket_platform.topology import DataRemoval
@@ -67,8 +68,8 @@ if TYPE_CHECKING:
 
     KeyIds = Mapping[str, Mapping[str, Sequence[str]]]
 
-LEDGER: Final = "ledger"
-"""The input in which a `ChangeCheck` keeps the state's copy of the ledger."""
+# A `ChangeCheck` keeps the state's copy of the ledger. Release 0.7.0 cannot unpack it.
+_LEDGER, _EARLIER_LEDGER = "packed_ledger", "ledger"
 _RUN_ID: Final = "run_id"
 _IS_CONVERTED: Final = "is_converted"
 
@@ -164,14 +165,15 @@ class Planner:
         if self.unconfirmed:
             _logger.warning("To erase data, %s.", erasure.consent_advice("up"))
         return {
-            LEDGER: encode(situation.ledger),
+            "contents": None,  # No later run reads this large input.
+            _LEDGER: packed(encode(situation.ledger)),
             _IS_CONVERTED: not self.conversion.is_pending,
             _RUN_ID: self._run_id,
         }
 
     def _convert(self, old: Properties) -> None:
         if not old.get(_IS_CONVERTED):
-            had_no_ledger = LEDGER not in old or "stack" in old
+            had_no_ledger = _EARLIER_LEDGER not in old or "stack" in old
             replicated = any(layout.replicas for layout in layouts_of(old))
             self.conversion = read_conversion(
                 self._stack, ignores_retention=had_no_ledger and (replicated or not old)
@@ -240,7 +242,8 @@ class Planner:
     def _load(self, old: Properties, situation: Situation) -> Ledger:
         layouts, before = list(self._layouts.values()), layouts_of(old)
         self._copies = storage.read_copies(layouts)
-        ledger = merged([*self._copies, decode(old.get(LEDGER) or {})])
+        in_state = old.get(_LEDGER, old.get(_EARLIER_LEDGER))
+        ledger = merged([*self._copies, decode(unpacked(in_state))])
         shared = storage.saved_key_ids(layouts) if situation.replicates else None
         saved = {
             layout.name: storage.saved_key_ids([layout]) if shared is None else shared
@@ -254,7 +257,7 @@ class Planner:
                 if entry.kind is Kind.ACCOUNT and entry.name.lower() not in names
             }
             ledger = self.conversion.completed(first_ledger(before, self._layouts, names))
-        elif before and LEDGER not in old:
+        elif before and in_state is None:
             ledger = _after_earlier_release(ledger, before)
         elif not ledger:
             _report_unknown_users(situation, saved)

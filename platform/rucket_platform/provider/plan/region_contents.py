@@ -52,7 +52,7 @@ class RoutingKind(ResourceKind):
     """Applies `items`, which maps titles to fields, in the region that `connection` reaches."""
 
     token = ROUTING
-    secrets = frozenset({"secret_access_key"})
+    secrets = frozenset({"secret_access_key", "applied"})
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("region", "connection", "items"), True),
         "layouts": False,

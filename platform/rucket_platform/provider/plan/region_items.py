@@ -10,6 +10,7 @@ from rucket_platform.errors import PlatformError, ResourceRefused
 from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
 from rucket_platform.provider.contents.copy_key import CopyKeyKind
+from rucket_platform.provider.contents.inventory import Inventory
 from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.contents.user_keys import UserKeysKind
 from rucket_platform.provider.iam.group import IamGroupKind
@@ -20,7 +21,7 @@ from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.plan.items import CANONICAL_ID_OF, Item, split_title
 from rucket_platform.provider.plan.ledger import Entry, Kind
 from rucket_platform.provider.plan.observation import copy_link
-from rucket_platform.provider.properties import UNKNOWN
+from rucket_platform.provider.properties import UNKNOWN, packed, unpacked
 from rucket_platform.provider.shared_clients import sharing_clients
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ _PARALLEL_READS: Final = 8
 
 
 class RegionItems:
-    """The items of a `Contents` or `Routing` resource.
+    """The items of a `Contents` or `Routing` resource. An object serves one request of the engine.
 
     Args:
         inputs: The inputs of the resource.
@@ -47,7 +48,7 @@ class RegionItems:
     def __init__(self, inputs: Properties, state: Properties, saved_keys: SavedKeys) -> None:
         self._inputs = inputs
         self._states: dict[str, Properties] = dict(state.get("items") or {})
-        self._applied: dict[str, Properties] = dict(state.get("applied") or {})
+        self._applied = unpacked(state.get("applied"))
         # If the removal of a user is refused and reverted, the user must get the same keys. An
         # account and an IAM user can have the same name, so the keys are listed by title.
         self._former_keys: dict[str, list[dict[str, str]]] = dict(state.get("former_keys") or {})
@@ -60,15 +61,16 @@ class RegionItems:
             titles = (item.named(user["user"]) for item in (Item.USER, Item.KEYS))
             return [*on_nodes, *(key for it in titles for key in self._former_keys.get(it, ()))]
 
+        inventory = Inventory.of(connection)
         self._kinds: Mapping[Item, ItemKind] = {
             Item.POLICY: IamPolicyKind(connection),
             Item.OIDC_PROVIDER: OidcProviderKind(connection),
             Item.USER: IamUserKind(connection, saved),
-            Item.ACCOUNT: UserKind(connection),
-            Item.KEYS: UserKeysKind(connection, saved),
+            Item.ACCOUNT: UserKind(connection, inventory),
+            Item.KEYS: UserKeysKind(connection, saved, inventory),
             Item.GROUP: IamGroupKind(connection),
             Item.ROLE: IamRoleKind(connection),
-            Item.BUCKET: BucketKind(connection),
+            Item.BUCKET: BucketKind(connection, inventory),
             Item.COPY_KEY: CopyKeyKind(connection),
             Item.ROUTING: BucketRoutingKind(connection),
         }
@@ -78,7 +80,7 @@ class RegionItems:
         """The state of each item in `items`, and the inputs that produced it in `applied`."""
         return {
             "items": dict(self._states),
-            "applied": dict(self._applied),
+            "applied": packed(self._applied),
             "former_keys": dict(self._former_keys),
         }
 

@@ -3,6 +3,7 @@
 import json
 import shlex
 import shutil
+from contextlib import ExitStack, contextmanager
 
 import boto3
 import httpx
@@ -15,6 +16,7 @@ from rucket_platform.provider.plan.items import CONTENTS
 from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.wait import wait_until
 from tests.deploy.project import s3_client
+from tests.deploy.resource_options import set_option
 from tests.support.stack_edits import Editor, Outcome
 
 _WAIT_S_MAX = 120
@@ -58,16 +60,36 @@ class PulumiWorld:
     def _up_with(self, option):
         up, contents = "pulumi up --yes --skip-preview", "'**:Contents::*'"
         line = {
+            "target": f"{up} --target {contents}",
+            "target_variable": f"PULUMI_OPTION_TARGET='**:Removals::*' {up}",
             "exclude": f"{up} --exclude {contents}",
             "exclude_variable": f"PULUMI_OPTION_EXCLUDE={contents} {up}",
             "no_consent": f"{CONSENT}= {up}",
         }.get(option, up)
-        if line == up:
-            self._set_in_state(option, is_set=True)
-        text = self._type_in_project(f"export {CONSENT}=yes; {line} 2>&1 || true")
-        if line == up:
-            self._set_in_state(option, is_set=False)
-        return text
+        with self._prepared_for(option):
+            return self._type_in_project(f"export {CONSENT}=yes; {line} 2>&1 || true")
+
+    @contextmanager
+    def _prepared_for(self, option):
+        with ExitStack() as undo:
+            if option in ("protect", "retainOnDelete"):
+                self._set_in_state(option, is_set=True)
+                undo.callback(self._set_in_state, option, is_set=False)
+            elif option == "ignore_changes":
+                program = self._project.infra / "__main__.py"
+                undo.callback(program.write_text, program.read_text())
+                set_option(self._project, "ignore_changes=['items']")
+            elif option == "state_delete":
+                # The contents of one region can depend on those of another.
+                while urn := self._urn_of_contents():
+                    self._type_in_project(f"pulumi state delete --yes --target-dependents {urn}")
+            yield
+
+    def _urn_of_contents(self):
+        """Return the URN of any region's contents, quoted for the shell."""
+        state = json.loads(self._type_in_project("pulumi stack export"))["deployment"]
+        urns = (shlex.quote(it["urn"]) for it in state["resources"] if it["type"] == CONTENTS)
+        return next(urns, None)
 
     def _set_in_state(self, option, *, is_set):
         state = json.loads(self._type_in_project("pulumi stack export"))
@@ -85,9 +107,7 @@ class PulumiWorld:
             self._terminal.type("make -s down")
             return
         pulumi = '(eval "$(make -s env)" && cd infra && pulumi --non-interactive {})'.format
-        resources = json.loads(self._terminal.type(pulumi("stack export")).out)["deployment"]
-        urn = next(it["urn"] for it in resources["resources"] if it["type"] == CONTENTS)
-        self._terminal.type(pulumi(f"state protect --yes {shlex.quote(urn)}"))
+        self._terminal.type(pulumi(f"state protect --yes {self._urn_of_contents()}"))
         self._terminal.type(pulumi("destroy --yes --skip-preview --exclude-protected"))
         self._terminal.type(pulumi("state unprotect --yes --all"))
         self._terminal.type("make -s up")

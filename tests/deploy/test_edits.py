@@ -10,11 +10,17 @@ import pytest
 from tests.deploy.project import region, region_of_three, released_code
 from tests.deploy.pulumi_world import EVERY_SUBSTRATE, LocalWorld, PulumiWorld, edit
 from tests.support.server import free_ports
-from tests.support.stack_edits import Editor
+from tests.support.stack_edits import PARTIAL_RUNS, Editor
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 _SEED = int(os.environ.get("EDITS_SEED", "1"))
 _STEP_COUNT = int(os.environ.get("EDITS_STEPS", "15"))
+_RESULTS = {
+    "target": ("1 updated", "were not checked in this run"),
+    "exclude": ("leaves out changes to the contents",),
+    "ignore_changes": ("leaves out changes to the contents",),
+    "state_delete": ("state has lost the contents",),
+}
 
 
 def _two_regions(project, variables):
@@ -50,3 +56,16 @@ def test_edits_of_a_cluster_lose_nothing_and_leave_no_removed_access(project):
     base = {"data": "keep", "regions": [region_of_three("eu")]}
 
     edit(PulumiWorld(project, project.terminal(), base), _SEED, EVERY_SUBSTRATE)
+
+
+def test_a_partial_run_or_a_state_without_the_contents_loses_no_object_or_key(project):
+    base = {"data": "keep", "regions": [region("eu")]}
+    editor = Editor(PulumiWorld(project, project.terminal(), base), _SEED)
+    editor.start()
+
+    for option in (*PARTIAL_RUNS, "state_delete"):
+        editor.step(option, [])
+        # A run that fails for another reason would prove nothing.
+        text = editor.log[editor.log.index(f"option: {option}") + 1]
+        print(text)  # noqa: T201
+        assert any(each in text for each in _RESULTS[option.removesuffix("_variable")]), text

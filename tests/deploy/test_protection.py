@@ -7,27 +7,11 @@ import pytest
 
 from rucket_platform.provider.erasure import CONSENT
 from tests.deploy.project import region, released_code, s3_client
+from tests.deploy.resource_options import set_option
 
 _UP = ("up", "--yes", "--skip-preview")
 _NO_CONSENT = {CONSENT: ""}
 _PHOTOS = {"name": "photos", "force_destroy": True}
-_PROGRAM = """
-import pulumi
-from rucket_platform.stacks.program import deploy_stack_file
-
-def change(args):
-    if args.type_ == "rucket:platform:{type}" and args.name.endswith("{name}"):
-        options = pulumi.ResourceOptions.merge(args.opts, pulumi.ResourceOptions({option}))
-        return pulumi.ResourceTransformationResult(args.props, options)
-
-pulumi.runtime.register_stack_transformation(change)
-deploy_stack_file()
-"""
-
-
-def _set_option(project, option, type_name="Contents", name=""):
-    text = _PROGRAM.format(type=type_name, name=name, option=option)
-    (project.infra / "__main__.py").write_text(text)
 
 
 def _resources(project):
@@ -82,7 +66,7 @@ def test_protected_contents_lose_nothing(project):
     assert "photos in region eu is protected" in project.pulumi(*_UP, expect=1).all
 
     project.pulumi("state", "unprotect", "--yes", "--all")
-    _set_option(project, "protect=True", "Deployment")
+    set_option(project, "protect=True", "Deployment")
     assert "photos in region eu is protected" in project.pulumi(*_UP, expect=1).all
     assert _buckets(root) == {"photos"}
     ann.list_buckets()
@@ -96,7 +80,7 @@ def test_a_run_that_leaves_the_contents_out_removes_nothing(project):
     assert refusal in project.pulumi(*_UP, "--exclude", urn, expect=1).all
     assert refusal in project.pulumi(*_UP, expect=1, extra={"PULUMI_OPTION_EXCLUDE": urn}).all
     project.pulumi(*_UP, "--target", _urn(project, "Node::eu-eu-1"))
-    _set_option(project, "ignore_changes=['items']")
+    set_option(project, "ignore_changes=['items']")
     assert refusal in project.pulumi(*_UP, expect=1).all
     project.pulumi("state", "delete", "--yes", "--target-dependents", urn)
     assert "state has lost the contents of region eu" in project.pulumi(*_UP, expect=1).all
@@ -107,12 +91,12 @@ def test_a_run_that_leaves_the_contents_out_removes_nothing(project):
 
 @pytest.mark.slow
 def test_retained_contents_leave_the_stack_and_stay_on_the_servers(project):
-    _set_option(project, "retain_on_delete=True")
+    set_option(project, "retain_on_delete=True")
     root, ann = _deploy(project, data="delete")
 
     assert "have `retain_on_delete`" in project.run("down", "--yes", expect=1).err
     assert "Bucket photos in region eu stays on the servers" in project.run("up").err
-    _set_option(project, "")
+    set_option(project, "")
     project.run("up")
 
     assert _buckets(root) == {"photos"}
@@ -126,12 +110,12 @@ def test_an_option_that_pulumi_has_not_saved_keeps_a_user_and_its_key(project):
     project.declare(iam_user)
     project.run("up")
     before = project.regions()["eu"]
-    _set_option(project, "protect=True")
+    set_option(project, "protect=True")
     project.declare({"regions": [eu | {"users": [{"name": "app"}]}]})
 
     unsaved = {"PULUMI_SKIP_CHECKPOINTS": "true", "PULUMI_EXPERIMENTAL": "true"}
     assert "has not saved the state" in project.pulumi(*_UP, expect=1, extra=unsaved).all
-    _set_option(project, "")
+    set_option(project, "")
     project.pulumi("state", "unprotect", "--yes", "--all")
     project.declare(iam_user)
     assert "delete user app in region eu" in project.run("up").err
@@ -202,7 +186,7 @@ def test_the_conversion_keeps_the_keys_and_the_options_of_each_bucket(project):
         project.declare({"data": "delete", "regions": [eu | {"buckets": declared}]})
 
     declare(*names)
-    _set_option(project, "retain_on_delete=True", "Bucket", "eu-retained")
+    set_option(project, "retain_on_delete=True", "Bucket", "eu-retained")
     project.run("up", extra=release)
     project.pulumi("state", "protect", "--yes", _urn(project, "Bucket::eu-protected"))
     before = project.regions()["eu"]

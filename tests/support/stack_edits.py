@@ -18,7 +18,8 @@ from typing import Protocol
 
 _ALLOW = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
 _BUCKETS, _USERS = ("photos", "reports", "scratch"), ("app", "batch", "partner")
-OPTIONS = ("protect", "retainOnDelete", "exclude", "exclude_variable", "no_consent")
+PARTIAL_RUNS = ("target", "target_variable", "exclude", "exclude_variable", "ignore_changes")
+OPTIONS = (*PARTIAL_RUNS, "state_delete", "protect", "retainOnDelete", "no_consent")
 _EMPTY_BUCKET, _ACCOUNT = "scratch", "partner"
 
 
@@ -113,15 +114,22 @@ class Editor:
         self._apply(first)
 
     def step(self, accident=None, edits=None):
-        """Apply an accident and one or two edits. Both are random unless they are given."""
+        """Apply an accident and one or two edits. Both are random unless they are given.
+
+        An accident from `OPTIONS` selects the option that the accident `option` would choose.
+        """
         if edits is None:
             if self._random.random() < 0.5:
                 accident = self._random.choice(self._world.accidents)
             edits = self._random.choices(_EDITS, k=self._random.choice((1, 1, 2)))
         spec = deepcopy(self._applied)
         self.log.append(f"accident: {accident}, edits: {edits}")
-        if accident not in (None, "interrupt"):
+        if accident in OPTIONS:
+            self._option(spec, accident)
+        elif accident not in (None, "interrupt"):
             getattr(self, f"_{accident}")(spec)
+        if accident in OPTIONS and not edits:
+            return  # The option's own revert has run all checks.
         for name in edits:
             getattr(self, f"_{name}")(spec)
         if accident == "interrupt":
@@ -248,11 +256,11 @@ class Editor:
                 for region in holders if self._applied.replicate else holders[:1]:
                     self._manual_keys[region, user] = key
 
-    def _option(self, _spec):
+    def _option(self, _spec, option=None):
         """Remove things in an `up` with an option that must keep them, and revert the edit."""
         if not self._is_running:
             return
-        option, reduced = self._random.choice(OPTIONS), deepcopy(self._applied)
+        option, reduced = option or self._random.choice(OPTIONS), deepcopy(self._applied)
         reduced.buckets = {
             name: bucket
             for name, bucket in reduced.buckets.items()

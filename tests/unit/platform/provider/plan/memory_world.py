@@ -68,7 +68,7 @@ class MemoryWorld(logging.Handler):
         self._ledgers, self._saved_keys, self._reported = {}, {}, {}
         self._state, self._backup = {}, {}
         self._numbers, self._lines, self._inputs = count(), [], {}
-        self._resources = []
+        self._resources, self._last_contents = [], {}
 
     def emit(self, record):
         self._lines.append(record.getMessage())
@@ -85,8 +85,11 @@ class MemoryWorld(logging.Handler):
         if option == "state_delete":
             self._resources = []
         try:
+            if option in ("target", "target_variable"):
+                return self._run_unchecked(engine, inputs, option)
             further_inputs = engine.check(self._state, inputs)
-            for name, region in inputs["contents"].items():
+            checked = self._last_contents if option == "ignore_changes" else inputs["contents"]
+            for name, region in checked.items():
                 if option not in ("exclude", "exclude_variable"):
                     engine.admit(name, (decode_entry(each).thing for each in region["entries"]))
             if command == "preview":
@@ -103,10 +106,19 @@ class MemoryWorld(logging.Handler):
             if not is_interrupted:
                 self._save_keys(reported, replicates=topology["replicate"])
                 engine.finish({name: name for name in reported}, reported)
-                self._reported = reported
+                self._reported, self._last_contents = reported, inputs["contents"]
         except ResourceRefused as error:
             return Outcome(str(error), is_done=False)
         return Outcome("\n".join(self._lines), is_done=not is_interrupted)
+
+    def _run_unchecked(self, engine, inputs, option):
+        """Run only the contents or only the removals, as the targets in `PulumiWorld` do."""
+        if option == "target":
+            for name in inputs["contents"]:
+                self._create(engine, name, inputs)
+        else:
+            engine.finish({name: name for name in inputs["contents"]}, self._reported)
+        return Outcome("")
 
     def _check_inputs(self, topology):
         if (text := json.dumps(topology)) not in self._inputs:

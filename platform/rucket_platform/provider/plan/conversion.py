@@ -19,14 +19,17 @@ from rucket_platform.provider.engine import stack_state
 from rucket_platform.provider.engine.stack_state import plaintext
 from rucket_platform.provider.guards.change_check import RecordKind
 from rucket_platform.provider.plan.items import CONTENTS, ROUTING, Item, split_title, thing_of
-from rucket_platform.provider.plan.ledger import Entry, Kind, combined
+from rucket_platform.provider.plan.ledger import Entry, Kind, OnRemoval, RegionLedger, combined
 from rucket_platform.provider.plan.protection import Guard, guard_of
+from rucket_platform.topology.backups import backup_name
+from rucket_platform.topology.canary import BUCKET, user_name
 from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from rucket_platform.provider.engine.stack_state import Resource
+    from rucket_platform.provider.guards.region_layout import RegionLayout
     from rucket_platform.provider.plan.ledger import Ledger
     from rucket_platform.provider.plan.protection import Guards
     from rucket_platform.provider.properties import Properties
@@ -52,6 +55,14 @@ EARLIER_TYPES: Final = frozenset(
 _REGION: Final = f"{_PREFIX}Region"
 _WAS_PROTECTED: Final = "was_protected"
 _OBSOLETE_FIELDS: Final = ("layouts", "inherited", "in_ledger", "in_stack_file", _WAS_PROTECTED)
+_LAYOUT_KINDS: Final = {
+    "users": Kind.USER,
+    "accounts": Kind.ACCOUNT,
+    "groups": Kind.GROUP,
+    "roles": Kind.ROLE,
+    "policies": Kind.POLICY,
+    "oidc_providers": Kind.OIDC_PROVIDER,
+}
 
 
 class EarlierKind(RecordKind):
@@ -187,6 +198,68 @@ def release_protected(resources: Sequence[Resource]) -> bool:
                 if urn in by_urn and not _is_earlier(by_urn[urn]):
                     by_urn[urn]["protect"] = True
     return bool(protected)
+
+
+def first_ledger(
+    layouts: Sequence[RegionLayout], remaining: Collection[str], names: Mapping[str, str]
+) -> Ledger:
+    """Infer the ledger from the layouts that an earlier release has recorded in the state.
+
+    Layouts do not show which region's section declared a copy. A thing therefore counts as
+    declared by a region that is leaving, if any such region has it.
+
+    Args:
+        names: The exact names of users, by the names in lower case that layouts contain.
+    """
+    regions = [layout.name for layout in layouts]
+    generated = {BUCKET, *map(backup_name, regions), *map(user_name, regions)}
+    listed = {layout.name: list(_layout_entries(layout, names)) for layout in layouts}
+    leaving = {
+        entry.thing: name for name in regions if name not in remaining for entry in listed[name]
+    }
+
+    def complete(entry: Entry, region: str) -> Entry:
+        if entry.name not in generated:
+            return replace(entry, origins=(leaving.get(entry.thing, region),))
+        if entry.kind is not Kind.BUCKET:
+            return entry
+        return replace(
+            entry, on_removal=OnRemoval.ERASE if entry.name == BUCKET else OnRemoval.KEEP
+        )
+
+    return {
+        name: RegionLedger(1, tuple(complete(entry, name) for entry in entries))
+        for name, entries in listed.items()
+    }
+
+
+def _layout_entries(layout: RegionLayout, names: Mapping[str, str]) -> Iterator[Entry]:
+    is_shared = bool(layout.replicas)
+    for name, is_forced in layout.buckets.items():
+        on_removal = OnRemoval.ERASE if is_forced else OnRemoval.DELETE
+        yield Entry(Kind.BUCKET, name, on_removal=on_removal, is_shared=is_shared)
+    for identity in layout.identities:
+        field, _, name = identity.partition("/")
+        kind = _LAYOUT_KINDS[field]
+        exact = f"https://{name}" if kind is Kind.OIDC_PROVIDER else names.get(name, name)
+        yield Entry(kind, exact, is_shared=is_shared)
+
+
+def after_earlier_release(ledger: Ledger, layouts: Sequence[RegionLayout]) -> Ledger:
+    """An earlier release may have deleted a bucket, whose name someone else has reused since."""
+    known = {name for layout in layouts for name in layout.buckets}
+    return {
+        region: replace(
+            part,
+            entries=tuple(
+                replace(entry, on_removal=OnRemoval.KEEP)
+                if entry.kind is Kind.BUCKET and entry.name not in known
+                else entry
+                for entry in part.entries
+            ),
+        )
+        for region, part in ledger.items()
+    }
 
 
 def _is_earlier(resource: Resource) -> bool:

@@ -1,20 +1,18 @@
-"""Derives ledger entries from a topology, and from the state of an earlier release. No I/O."""
+"""Derives ledger entries from a topology. No I/O."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rucket_platform.provider.plan.ledger import Entry, Kind, OnRemoval, RegionLedger
-from rucket_platform.topology.backups import backup_name, with_backups
-from rucket_platform.topology.canary import BUCKET, user_name, with_canary
+from rucket_platform.provider.plan.ledger import Entry, Kind, OnRemoval
+from rucket_platform.topology.backups import with_backups
+from rucket_platform.topology.canary import BUCKET, with_canary
 from rucket_platform.topology.copies import copy_links, routing_of, with_copies
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping, Sequence
+    from collections.abc import Iterator
 
-    from rucket_platform.provider.guards.region_layout import RegionLayout
-    from rucket_platform.provider.plan.ledger import Ledger
     from rucket_platform.topology import Bucket, Region, Topology
 
 _NEVER_RESET: Final = ("versioning", "home")
@@ -28,14 +26,6 @@ _USER_SETTINGS: Final = (
     "rate_limits",
     "tags",
 )
-_LAYOUT_KINDS: Final = {
-    "users": Kind.USER,
-    "accounts": Kind.ACCOUNT,
-    "groups": Kind.GROUP,
-    "roles": Kind.ROLE,
-    "policies": Kind.POLICY,
-    "oidc_providers": Kind.OIDC_PROVIDER,
-}
 
 
 def expanded(topology: Topology) -> Topology:
@@ -105,48 +95,3 @@ def _on_removal(bucket: Bucket) -> OnRemoval:
     if bucket.is_retained:
         return OnRemoval.KEEP
     return OnRemoval.ERASE if bucket.force_destroy else OnRemoval.DELETE
-
-
-def first_ledger(
-    layouts: Sequence[RegionLayout], remaining: Collection[str], names: Mapping[str, str]
-) -> Ledger:
-    """Infer the ledger from the layouts that an earlier release has recorded in the state.
-
-    Layouts do not show which region's section declared a copy. A thing therefore counts as
-    declared by a region that is leaving, if any such region has it.
-
-    Args:
-        names: The exact names of users, by the names in lower case that layouts contain.
-    """
-    regions = [layout.name for layout in layouts]
-    generated = {BUCKET, *map(backup_name, regions), *map(user_name, regions)}
-    listed = {layout.name: list(_layout_entries(layout, names)) for layout in layouts}
-    leaving = {
-        entry.thing: name for name in regions if name not in remaining for entry in listed[name]
-    }
-
-    def complete(entry: Entry, region: str) -> Entry:
-        if entry.name not in generated:
-            return replace(entry, origins=(leaving.get(entry.thing, region),))
-        if entry.kind is not Kind.BUCKET:
-            return entry
-        return replace(
-            entry, on_removal=OnRemoval.ERASE if entry.name == BUCKET else OnRemoval.KEEP
-        )
-
-    return {
-        name: RegionLedger(1, tuple(complete(entry, name) for entry in entries))
-        for name, entries in listed.items()
-    }
-
-
-def _layout_entries(layout: RegionLayout, names: Mapping[str, str]) -> Iterator[Entry]:
-    is_shared = bool(layout.replicas)
-    for name, is_forced in layout.buckets.items():
-        on_removal = OnRemoval.ERASE if is_forced else OnRemoval.DELETE
-        yield Entry(Kind.BUCKET, name, on_removal=on_removal, is_shared=is_shared)
-    for identity in layout.identities:
-        field, _, name = identity.partition("/")
-        kind = _LAYOUT_KINDS[field]
-        exact = f"https://{name}" if kind is Kind.OIDC_PROVIDER else names.get(name, name)
-        yield Entry(kind, exact, is_shared=is_shared)

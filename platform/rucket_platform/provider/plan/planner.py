@@ -21,14 +21,17 @@ from rucket_platform.provider.guards.ownership import ADOPT_REGIONS
 from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes
 from rucket_platform.provider.plan import storage
-from rucket_platform.provider.plan.conversion import Conversion, read_conversion
+from rucket_platform.provider.plan.conversion import (
+    Conversion,
+    after_earlier_release,
+    first_ledger,
+    read_conversion,
+)
 from rucket_platform.provider.plan.copy_backlog import copy_backlog
-from rucket_platform.provider.plan.declarations import first_ledger
 from rucket_platform.provider.plan.execution import await_delivery, carry_out
 from rucket_platform.provider.plan.ledger import (
     USERS,
     Kind,
-    OnRemoval,
     RegionLedger,
     combined,
     decode,
@@ -258,7 +261,7 @@ class Planner:
             }
             ledger = self.conversion.completed(first_ledger(before, self._layouts, names))
         elif before and in_state is None:
-            ledger = _after_earlier_release(ledger, before)
+            ledger = after_earlier_release(ledger, before)
         elif not ledger:
             _report_unknown_users(situation, saved)
         generation = max((part.generation for part in ledger.values()), default=0)
@@ -295,7 +298,7 @@ class Planner:
     def record_intent(self, region: str, connection: Connection) -> None:
         """Record what the run is about to create in a region."""
         with self._lock:
-            self._require_admitted([region])
+            self.require_admitted([region])
             admins = {region: AdminClient(require_connection(connection))}
             situation, problems = _observed(self._checked(), admins)
             if problems:
@@ -319,7 +322,7 @@ class Planner:
             ResourceRefused: A removal has become unsafe, or has failed.
         """
         layouts, checked = list(self._layouts.values()), self._checked()
-        self._require_admitted(checked.declared)
+        self.require_admitted(checked.declared)
         ledger = with_item_guards(merged([checked.ledger, *storage.read_copies(layouts)]), {})
         ready = {name: require_connection(each) for name, each in connections.items()}
         admins = {name: AdminClient(connection) for name, connection in ready.items()}
@@ -347,7 +350,8 @@ class Planner:
         if plan.revived:
             raise ResourceRefused("\n".join([*plan.revived, "All other changes were applied."]))
 
-    def _require_admitted(self, regions: Iterable[str]) -> None:
+    def require_admitted(self, regions: Iterable[str]) -> None:
+        """Refuse a run that leaves out the plan, or changes to the contents of the regions."""
         self._checked()
         if missing := sorted({*regions} - self._admitted):
             raise ResourceRefused(
@@ -418,23 +422,6 @@ def _backlogs(situation: Situation, admins: Mapping[str, AdminClient]) -> dict[s
                 source, destination = admins[link.source], admins[link.destination]
                 backlogs[entry.name] = copy_backlog(source, destination, link)
     return backlogs
-
-
-def _after_earlier_release(ledger: Ledger, layouts: Sequence[RegionLayout]) -> Ledger:
-    """An earlier release may have deleted a bucket, whose name someone else has reused since."""
-    known = {name for layout in layouts for name in layout.buckets}
-    return {
-        region: replace(
-            part,
-            entries=tuple(
-                replace(entry, on_removal=OnRemoval.KEEP)
-                if entry.kind is Kind.BUCKET and entry.name not in known
-                else entry
-                for entry in part.entries
-            ),
-        )
-        for region, part in ledger.items()
-    }
 
 
 def _report_unknown_users(situation: Situation, saved: Mapping[str, Mapping[str, object]]) -> None:

@@ -160,6 +160,12 @@ class ContentsKind(RoutingKind):
             effects["region"] = Effect.UPDATE
         return effects
 
+    def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
+        """Refuse to drop the last items in a run without a plan, which would not remove them."""
+        if state.get("items"):
+            self._planner.require_admitted([inputs["region"]])
+        return super().update(resource_id, state, inputs)
+
     def delete(self, resource_id: str, state: Properties) -> None:
         """Forget the items, unless an item's own resource was protected before the conversion."""
         del resource_id

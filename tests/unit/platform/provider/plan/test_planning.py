@@ -9,7 +9,7 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.known_keys import surplus_keys
 from rucket_platform.provider.plan import storage
-from rucket_platform.provider.plan.declarations import first_ledger
+from rucket_platform.provider.plan.conversion import first_ledger
 from rucket_platform.provider.plan.ledger import (
     Entry,
     Kind,

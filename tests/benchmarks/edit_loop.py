@@ -2,6 +2,7 @@
 
 The stack is the template `local`. Each figure is the lowest CPU time of several runs, including
 child processes but not the nodes. The commands take turns, so that a busy machine slows all alike.
+With `--contents`, a second stack shows how much buckets and users add to an unchanged `up`.
 """
 
 import argparse
@@ -10,6 +11,7 @@ import resource
 import subprocess
 import sys
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 import yaml
@@ -19,7 +21,10 @@ from tests.support.server import free_ports
 TARGETS = {"up": 2.8, "preview": 2.8, "status": 0.75, "credentials": 0.75}
 """The highest multiple of an empty program's `pulumi up` that each command should cost."""
 
-_EMPTY = "pulumi up (empty)"
+CONTENTS_TARGET = 1.5
+"""The highest multiple of `up` that the same command should cost with 50 buckets and 50 users."""
+
+_EMPTY, _FILLED = "pulumi up (empty)", "up with contents"
 _SCRIPTS = Path(sys.executable).parent
 _TIMEOUT_S = 600
 
@@ -82,19 +87,25 @@ def _create_project(directory, environment, contents):
 
 def measure(names, rounds, contents):
     """Return the CPU seconds of the empty program and of each named command."""
-    with tempfile.TemporaryDirectory(prefix="rucket-edit-loop-") as folder:
-        ignored = ("PULUMI_", "RUCKET_BACKEND", "RUCKET_INFRA", "RUCKET_STA")
+    with tempfile.TemporaryDirectory(prefix="rucket-edit-loop-") as folder, ExitStack() as stacks:
+        # An installation has bytecode, so a checkout must be able to cache its own.
+        ignored = ("PULUMI_", "RUCKET_BACKEND", "RUCKET_INFRA", "RUCKET_STA", "PYTHONDONTWRITE")
         environment = {key: text for key, text in os.environ.items() if not key.startswith(ignored)}
         environment |= {"PATH": f"{_SCRIPTS}:{os.environ['PATH']}", "PULUMI_HOME": f"{folder}/home"}
-        project = Path(folder, "stack")
-        runs = {_EMPTY: _empty_program(Path(folder, "empty"), environment)}
-        runs |= {name: (["rucketctl", name], project, environment) for name in names}
-        _create_project(project, environment, contents)
-        try:
+
+        def deploy(name, count):
+            _create_project(project := Path(folder, name), environment, count)
+            stacks.callback(_cpu_s, ["rucketctl", "down"], project, environment)
             _cpu_s(["rucketctl", "up"], project, environment)
-            results = [{name: _cpu_s(*run) for name, run in runs.items()} for _ in range(rounds)]
-        finally:
-            _cpu_s(["rucketctl", "down"], project, environment)
+            return project
+
+        runs = {_EMPTY: _empty_program(Path(folder, "empty"), environment)}
+        plain = deploy("plain", 0)
+        runs |= {name: (["rucketctl", name], plain, environment) for name in names}
+        if contents:
+            runs["up"] = (["rucketctl", "up"], plain, environment)
+            runs[_FILLED] = (["rucketctl", "up"], deploy("filled", contents), environment)
+        results = [{name: _cpu_s(*run) for name, run in runs.items()} for _ in range(rounds)]
     return {name: min(result[name] for result in results) for name in runs}
 
 
@@ -107,13 +118,18 @@ def main():
     options = parser.parse_args()
     measured = measure(options.only, options.rounds, options.contents)
     ratios = {name: cpu_s / measured[_EMPTY] for name, cpu_s in measured.items()}
+    targets = TARGETS | {_FILLED: CONTENTS_TARGET}
+    if options.contents:
+        ratios[_FILLED] = measured[_FILLED] / measured["up"]
     lines = [f"{'command':<18}{'CPU s':>7}{'ratio':>7}{'target':>8}"]
     lines += [
-        f"{name:<18}{cpu_s:>7.2f}{ratios[name]:>7.2f}{TARGETS.get(name, ''):>8}"
+        f"{name:<18}{cpu_s:>7.2f}{ratios[name]:>7.2f}{targets.get(name, ''):>8}"
         for name, cpu_s in measured.items()
     ]
+    if options.contents:
+        lines.append("The last ratio is relative to `up`.")
     sys.stdout.write("\n".join(lines) + "\n")
-    return int(any(ratios[name] > TARGETS[name] for name in options.only))
+    return int(any(ratios[name] > targets[name] for name in ratios.keys() & targets.keys()))
 
 
 if __name__ == "__main__":

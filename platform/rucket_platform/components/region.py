@@ -12,6 +12,7 @@ from rucket_platform.components.contents import Items, declared_items
 from rucket_platform.components.host_address import merged_tables
 from rucket_platform.components.restores import pause_for_restore
 from rucket_platform.provider.plan.items import Item
+from rucket_platform.provider.properties import packed
 from rucket_platform.provider.resources import (
     CatchUp,
     CatchUpArgs,
@@ -140,7 +141,7 @@ class Region(pulumi.ComponentResource):
             **self._ca_outputs(),
             **self._location_outputs(),
         }
-        self.register_outputs(self.outputs)
+        self.register_outputs({})  # The deployment records the outputs, which can be large.
 
     def save_keys(self, peers: Iterable[Region]) -> None:
         """Save the keys of this region's users and of its peers' users with this region's nodes.
@@ -153,7 +154,8 @@ class Region(pulumi.ComponentResource):
             self._has_saved_keys = True
             # The contents wait for the nodes, even if the region declares none.
             opts = pulumi.ResourceOptions(parent=self, depends_on=[self.contents])
-            KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, keys), opts)
+            users = pulumi.Output.secret(pulumi.Output.from_input(keys).apply(packed))
+            KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, users), opts)
 
     def _consoles(self) -> dict[str, Any]:
         """Return the web console URLs.

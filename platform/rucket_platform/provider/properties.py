@@ -37,7 +37,7 @@ def to_engine(values: Mapping[str, Any], secrets: frozenset[str]) -> dict[str, P
 
 
 def packed(document: Mapping[str, Any]) -> str:
-    """Turn a large record that only the provider reads into one property.
+    """Turn a large record that no user reads into one property.
 
     The engine copies and logs each nested property several times in every run.
     """

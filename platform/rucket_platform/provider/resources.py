@@ -501,7 +501,7 @@ class KeyBackupArgs:
     """The inputs of a `KeyBackup`. See `provider/guards/key_backup.py`."""
 
     layouts: list[dict[str, Any]]
-    users: Mapping[str, Any]
+    users: pulumi.Input[str]
 
 
 class KeyBackup(_Resource[KeyBackupArgs]):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import SubstrateError
 from rucket_platform.provider.guards.change_check import layouts_of
 from rucket_platform.provider.guards.sites import Site, all_sites
+from rucket_platform.provider.properties import unpacked
 from rucket_platform.provider.resource_kind import Effect, ReadResult, ResourceKind, changed
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ _logger = logging.getLogger(__name__)
 
 
 class KeyBackupKind(ResourceKind):
-    """Saves `users`, which maps each user's name to its keys, at the sites of `layouts`."""
+    """Saves `users`, a packed map from each user's name to its keys, at the sites of `layouts`."""
 
     token = "rucket:platform:KeyBackup"
     secrets = frozenset({"users"})
@@ -49,10 +50,9 @@ class KeyBackupKind(ResourceKind):
         del resource_id
         if not state:
             return None
+        users = unpacked(state["users"])
         try:
-            is_stored = all(
-                site.read_keys().get("users") == state["users"] for site in _sites(state)
-            )
+            is_stored = all(site.read_keys().get("users") == users for site in _sites(state))
         except SubstrateError:
             return ReadResult(state, inputs)
         return ReadResult({**state, "stored": is_stored}, inputs)
@@ -60,7 +60,7 @@ class KeyBackupKind(ResourceKind):
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Save the keys. A site that cannot be reached gets them from a later `up`."""
         del resource_id, state
-        document = {"format_version": 1, "saved_s": time.time(), "users": inputs["users"]}
+        document = {"format_version": 1, "saved_s": time.time(), "users": unpacked(inputs["users"])}
         is_stored = True
         for site in _sites(inputs):
             try:

@@ -56,7 +56,6 @@ _TYPES: dict[str, dict[str, object]] = {
     "scraped": {"type": "array", "items": _TEXT},
     "sections": {"type": "object", "additionalProperties": _ANY},
     "start_timeout_s": {"type": "number"},
-    "users": {"type": "object", "additionalProperties": _ANY},
     "values": {"type": "object", "additionalProperties": _ANY},
 }
 

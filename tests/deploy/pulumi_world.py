@@ -61,7 +61,7 @@ class PulumiWorld:
         up, contents = "pulumi up --yes --skip-preview", "'**:Contents::*'"
         line = {
             "target": f"{up} --target {contents}",
-            "target_variable": f"PULUMI_OPTION_TARGET='**:Removals::*' {up}",
+            "target_variable": f"PULUMI_OPTION_TARGET='**:ChangeCheck::*,**:Removals::*' {up}",
             "exclude": f"{up} --exclude {contents}",
             "exclude_variable": f"PULUMI_OPTION_EXCLUDE={contents} {up}",
             "no_consent": f"{CONSENT}= {up}",

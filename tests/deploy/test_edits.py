@@ -15,12 +15,7 @@ from tests.support.stack_edits import PARTIAL_RUNS, Editor
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 _SEED = int(os.environ.get("EDITS_SEED", "1"))
 _STEP_COUNT = int(os.environ.get("EDITS_STEPS", "15"))
-_RESULTS = {
-    "target": ("1 updated", "were not checked in this run"),
-    "exclude": ("leaves out changes to the contents",),
-    "ignore_changes": ("leaves out changes to the contents",),
-    "state_delete": ("state has lost the contents",),
-}
+_REFUSALS = {"target": "not checked in this run", "state_delete": "state has lost the contents"}
 
 
 def _two_regions(project, variables):
@@ -67,5 +62,4 @@ def test_a_partial_run_or_a_state_without_the_contents_loses_no_object_or_key(pr
         editor.step(option, [])
         # A run that fails for another reason would prove nothing.
         text = editor.log[editor.log.index(f"option: {option}") + 1]
-        print(text)  # noqa: T201
-        assert any(each in text for each in _RESULTS[option.removesuffix("_variable")]), text
+        assert _REFUSALS.get(option, "leaves out changes to the contents") in text, text

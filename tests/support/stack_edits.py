@@ -265,7 +265,9 @@ class Editor:
             name: bucket
             for name, bucket in reduced.buckets.items()
             # A copy that has left the stack would need a declaration of its own to return.
-            if option == "retainOnDelete" and bucket["others"]
+            if (option == "retainOnDelete" and bucket["others"])
+            # The plan would refuse to remove a bucket with objects even without the option.
+            or (option != "retainOnDelete" and not bucket["force"] and name != _EMPTY_BUCKET)
         }
         if option not in ("retainOnDelete", "no_consent"):
             reduced.users = {}
@@ -291,8 +293,10 @@ class Editor:
         self.log.append(f"{spec} with {variables}")
         preview, up = (world.run(name, spec.topology(), variables) for name in ("preview", "up"))
         self.log.append(up.text)
-        # Only a running region can show the keys that the stack does not know.
-        is_predictable = (self._is_running and not self._lost) or not self._manual_keys
+        # Only a running region can show the keys and the buckets that the stack does not know.
+        copies = {(it, name) for name, bucket in spec.buckets.items() for it in bucket["others"]}
+        has_unknowns = self._manual_keys or copies & self._replicas
+        is_predictable = (self._is_running and not self._lost) or not has_unknowns
         assert preview.is_done == up.is_done or not is_predictable, "preview and up disagree"
         if not up.is_done:
             assert self._may_refuse(spec), "a harmless edit was refused"

@@ -85,12 +85,12 @@ class MemoryWorld(logging.Handler):
         if option == "state_delete":
             self._resources = []
         try:
-            if option in ("target", "target_variable"):
-                return self._run_unchecked(engine, inputs, option)
+            if option == "target":  # Only the contents run.
+                engine.require_admitted(inputs["contents"])
             further_inputs = engine.check(self._state, inputs)
             checked = self._last_contents if option == "ignore_changes" else inputs["contents"]
             for name, region in checked.items():
-                if option not in ("exclude", "exclude_variable"):
+                if option not in ("target_variable", "exclude", "exclude_variable"):
                     engine.admit(name, (decode_entry(each).thing for each in region["entries"]))
             if command == "preview":
                 return Outcome(
@@ -110,15 +110,6 @@ class MemoryWorld(logging.Handler):
         except ResourceRefused as error:
             return Outcome(str(error), is_done=False)
         return Outcome("\n".join(self._lines), is_done=not is_interrupted)
-
-    def _run_unchecked(self, engine, inputs, option):
-        """Run only the contents or only the removals, as the targets in `PulumiWorld` do."""
-        if option == "target":
-            for name in inputs["contents"]:
-                self._create(engine, name, inputs)
-        else:
-            engine.finish({name: name for name in inputs["contents"]}, self._reported)
-        return Outcome("")
 
     def _check_inputs(self, topology):
         if (text := json.dumps(topology)) not in self._inputs:

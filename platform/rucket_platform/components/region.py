@@ -154,7 +154,8 @@ class Region(pulumi.ComponentResource):
             self._has_saved_keys = True
             # The contents wait for the nodes, even if the region declares none.
             opts = pulumi.ResourceOptions(parent=self, depends_on=[self.contents])
-            users = pulumi.Output.secret(pulumi.Output.from_input(keys).apply(packed))
+            text = pulumi.Output.from_input(keys).apply(packed)
+            users: pulumi.Output[str] = pulumi.Output.secret(text)
             KeyBackup(f"{self._name}-keys", KeyBackupArgs(layouts, users), opts)
 
     def _consoles(self) -> dict[str, Any]:

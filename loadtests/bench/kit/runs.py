@@ -7,6 +7,7 @@ import argparse
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from importlib.resources import files
 from pathlib import Path
 
 from rich.console import Console
@@ -27,7 +28,7 @@ from rucket_platform.reports.content import Outcome as CaseOutcome
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.tools.progress import Progress
 
-FOLDER = Path(__file__).parents[2] / "workloads"
+FOLDER = Path(str(files("loadtests"))) / "workloads"
 WORKLOADS = {
     "put-1KiB": "PUT 1 KiB",
     "put-64KiB": "PUT 64 KiB",

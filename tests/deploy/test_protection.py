@@ -8,6 +8,7 @@ import pytest
 from rucket_platform.provider.erasure import CONSENT
 from tests.deploy.project import region, released_code, s3_client
 from tests.deploy.resource_options import set_option
+from tests.support.server import free_ports
 
 _UP = ("up", "--yes", "--skip-preview")
 _NO_CONSENT = {CONSENT: ""}
@@ -211,3 +212,30 @@ def test_the_conversion_keeps_the_keys_and_the_options_of_each_bucket(project):
     assert "RUCKET_UNPROTECT=protected" in project.run("up", expect=1).err
     project.run("up", "--unprotect", "protected")
     assert _buckets(root) == {"retained"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("option", ["--exclude", "--replace"])
+def test_a_run_that_skips_the_handover_removes_no_region(project, option):
+    eu, us = region("eu", buckets=[{"name": "photos"}]), region("us")
+    for each, port in zip((eu, us), free_ports(2), strict=True):
+        each["nodes"][0]["geo_port"] = port
+    both = {"replicate": True, "data": "delete", "regions": [eu, us]}
+    project.declare(both)
+    project.run("up")
+    only_in_us = project.s3("us")
+    project.kill_node("eu", "eu-1")
+    only_in_us.put_object(Bucket="photos", Key="a", Body=b"kept")
+    project.kill_node("us", "us-1")
+    project.declare(both | {"regions": [eu]})
+
+    skipping = project.pulumi(*_UP, option, _urn(project, "-replication"), expect=1)
+
+    assert "has not handed over its data" in skipping.all
+    project.run("up", expect=1)
+    project.declare(both)
+    project.run("up")
+    project.declare(both | {"regions": [eu]})
+    project.run("up")
+    assert not project.node_directory("us", "us-1").exists()
+    assert project.s3("eu").get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"

@@ -100,6 +100,11 @@ class ResourceKind(ItemKind):
         del inputs
         return {}
 
+    def replicating_regions(self, state: Properties) -> set[str]:
+        """Return the regions whose handover an update awaits before it drops them."""
+        del state
+        return set()
+
     @abstractmethod
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the resource if it exists."""

@@ -70,6 +70,7 @@ from rucket_platform.provider.regions.credentials import CredentialsKind
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.removal.handovers import handed_over, keep_handovers, with_handovers
 from rucket_platform.provider.removal.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import (
     Effect,
@@ -168,6 +169,7 @@ class RucketProvider(Provider):
         kind = self._kind(request.type)
         state = from_engine(request.old_state)
         inputs = from_engine(request.new_inputs)
+        self._guard.note_handovers(handed_over(state))
         layout_of = _LAYOUTS.get(kind.token)
         if layout_of is not None:
             # An input that a preview does not know yet is checked by `up`.
@@ -223,7 +225,7 @@ class RucketProvider(Provider):
             return ReadResponse("")
         return ReadResponse(
             request.resource_id,
-            to_engine(found.state, kind.secrets),
+            to_engine(keep_handovers(state, found.state), kind.secrets),
             to_engine(found.inputs, kind.secrets),
         )
 
@@ -238,6 +240,8 @@ class RucketProvider(Provider):
                 new_state = await asyncio.to_thread(
                     _update, kind, request.resource_id, state, inputs
                 )
+            new_state = with_handovers(kind, state, new_state)
+            self._guard.note_handovers(handed_over(new_state))
         return UpdateResponse(to_engine(new_state, kind.secrets))
 
     async def delete(self, request: DeleteRequest) -> None:

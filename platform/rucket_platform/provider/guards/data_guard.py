@@ -50,6 +50,11 @@ class DataGuard:
         # Cached, because a region can no longer be queried once its first nodes have stopped.
         # After a refused change, two stores can have one region name, so each has its own entry.
         self._empty: dict[str, set[tuple[object, ...]]] = {}
+        self._handed_over: set[str] = set()
+
+    def note_handovers(self, regions: Iterable[str]) -> None:
+        """Record that the remaining regions have received the data of these removed regions."""
+        self._handed_over.update(regions)
 
     def may_start_empty(self, region: str) -> bool:
         """Whether the region is empty, or the operator has accepted the loss of its data."""
@@ -103,8 +108,18 @@ class DataGuard:
             if DeployedRegion(declared, self._releases).continues_without(node):
                 return
             self._require_expendable(region, deployed, rows.MEMBERSHIP)
-        else:
-            self._check_removal(region, list(self._declared.values()), deployed)
+        elif self._check_removal(region, list(self._declared.values()), deployed):
+            self._require_handover(region, deployed)
+
+    def _require_handover(self, region: RegionLayout, deployed: DeployedRegion) -> None:
+        if region.name not in self._handed_over | lost_regions() and deployed.exists:
+            raise ResourceRefused(
+                f"Region {region.name} was not removed, because it has not handed over its data. "
+                "An option of Pulumi, or an edit of the state, has skipped the resource that waits "
+                "for the handover. Add the region back to the stack file, and run `up` without "
+                "`--target`, `--exclude`, `--replace` or `ignore_changes`. Then remove the region "
+                f"again. {discard_data_advice([region.name])}"
+            )
 
     def _check_replacement(self, before: Sequence[RegionLayout]) -> None:
         """Refuse to remove all replicating regions at once, because none could take the data.
@@ -141,11 +156,12 @@ class DataGuard:
 
     def _check_removal(
         self, old: RegionLayout, remaining: Iterable[RegionLayout], deployed: DeployedRegion
-    ) -> None:
+    ) -> bool:
+        """Return whether the removal is safe only after a handover."""
         successors = [one for one in remaining if one.replicas and one.s3_region in old.replicas]
         # The replication resource waits for the data handover before any node changes.
         if successors and old.name not in self._declared and not deployed.has_never_joined:
-            return
+            return True
         advice = ""
         if old.replicas and not successors:
             advice = (
@@ -153,6 +169,7 @@ class DataGuard:
                 "regions in the stack file."
             )
         self._require_expendable(old, deployed, rows.REGION_REMOVAL, advice)
+        return False
 
     def _check_identities(
         self, old: RegionLayout, remaining: Sequence[RegionLayout], added: Iterable[RegionLayout]

@@ -134,6 +134,10 @@ class HostSecretsKind(ResourceKind):
         persisted = {key: state[key] for key in (*_PERSISTED_KEYS, REPLACED_PAIR) if key in state}
         return {**inputs, **persisted, **declared_pair(state, inputs), "sealing_key": sealing_key}
 
+    def replicating_regions(self, state: Properties) -> set[str]:
+        """Return the regions on hosts and in Kubernetes, if the resource is shared by regions."""
+        return {*_names(state), *(state.get("pods") or ())} if state["section"] == GEO else set()
+
     def delete(self, resource_id: str, state: Properties) -> None:
         """Do nothing, because the nodes keep or delete the secrets along with their data."""
 

@@ -135,6 +135,10 @@ class ReplicationKind(ResourceKind):
             decommission_region(self._removed_region(name, directory, state, inputs), remaining)
         return self._ensure(state, inputs)
 
+    def replicating_regions(self, state: Properties) -> set[str]:
+        """Return all regions of the deployment."""
+        return set(_s3_regions(state))
+
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the secrets file unless the data is kept, or a node still needs the file."""
         del resource_id

@@ -17,9 +17,12 @@ from pulumi.provider.experimental.provider import (
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import HostUnreachable, ResourceRefused
 from rucket_platform.hosts import peers
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.plan.kinds import ChangeCheckKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.removal.handovers import handed_over, with_handovers
 from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.settings_file.stack_fields import field_changes
@@ -66,6 +69,14 @@ class Deployed:
         request = CheckRequest(urn(NODE_TYPE), {}, _sent(inputs(**self._place)), b"")
         asyncio.run(self._provider.check(request))
         self.diff_node()
+
+    def keep_shared_secrets(self, **recorded: Any) -> None:
+        given = {"data": "keep", "regions": ["us=us"], "directory": str(self.directory)}
+        name, known = urn(ReplicationKind.token), _sent(given | recorded)
+        assert not asyncio.run(
+            self._provider.check(CheckRequest(name, {}, _sent(given), b""))
+        ).failures
+        asyncio.run(self._provider.diff(DiffRequest(name, "id", known, _sent(given), [])))
 
     def create_node(self) -> None:
         request = CreateRequest(urn(NODE_TYPE), _sent(inputs(**self._place)), 0, preview=False)
@@ -260,9 +271,52 @@ def test_a_replicating_region_leaves_unnamed_only_if_it_has_joined(deployed: Dep
 
     deployed.is_joined = True
     deployed.check(BOTH, after)
+    deployed.keep_shared_secrets(handed_over=["eu"])
     deployed.delete_node(sections=sections)
 
     assert deployed.substrate.removed
+
+
+@pytest.mark.parametrize("is_excluded", [True, False])
+def test_a_replicating_region_stays_without_a_recorded_handover(deployed, monkeypatch, is_excluded):
+    sections = {"geo": {"regions": ["eu=127.0.0.1:1", "us=127.0.0.1:2"]}}
+    deployed.check(BOTH, stack(region("us"), replicate=True))
+    if not is_excluded:  # The resource has been replaced, or deleted from the state.
+        deployed.keep_shared_secrets()
+
+    refusal = _refusal(lambda: deployed.delete_node(sections=sections))
+
+    assert "has not handed over its data" in refusal
+    assert deployed.substrate.removed == []
+    monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu")
+    deployed.delete_node(sections=sections)
+    assert deployed.substrate.removed
+
+
+@pytest.mark.parametrize(
+    ("kind", "state_of"),
+    [
+        (
+            ReplicationKind(None, HelmReleases()),
+            lambda names: {"regions": [f"{name}=s3-{name}" for name in names]},
+        ),
+        (
+            HostSecretsKind(HelmReleases()),
+            lambda names: {
+                "section": "geo",
+                "nodes": [{"region": names[0]}],
+                "pods": {name: {} for name in names[1:]},
+            },
+        ),
+    ],
+)
+def test_a_handover_stays_recorded_until_the_region_returns(kind, state_of):
+    state, recorded = state_of(["eu", "us", "ap"]), []
+    for names in (["us", "ap"], ["us", "ap"], ["us"], ["us", "eu"]):
+        state = with_handovers(kind, state, state_of(names))
+        recorded.append(handed_over(state))
+
+    assert recorded == [{"eu"}, {"eu"}, {"eu", "ap"}, {"ap"}]
 
 
 def test_nodes_protect_themselves_in_state_that_has_no_recorded_layout(deployed: Deployed) -> None:

@@ -87,7 +87,9 @@ def test_one_nodes_fragments_never_replace_a_complete_backup(converted, tmp_path
 
     assert "stores only part of the data" in refusal
     server = RucketProcess(tmp_path)
-    assert run_rucket("restore", str(nightly), "-d", str(server.data_dir)).returncode == 0
+    secret = {"RUCKET__AUTH__SECRET_KEY": ROOT.secret_key}
+    restored = run_rucket("restore", str(nightly), "-d", str(server.data_dir), environment=secret)
+    assert restored.returncode == 0, restored.stderr
     with server:
         assert _has_objects(server)
 

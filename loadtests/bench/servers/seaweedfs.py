@@ -4,6 +4,7 @@ import json
 import re
 import secrets
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import override
 
@@ -24,6 +25,7 @@ PORT_FLAGS = [
     for service in ("s3", "master", "volume", "filer")
     for port in ("port", "port.grpc")
 ]
+_BURST_CLIENT_COUNT, _BURST_WRITE_COUNT = 16, 100
 
 
 class SeaweedFs(Deployment):
@@ -67,6 +69,7 @@ class SeaweedFs(Deployment):
         self.wait_until(self._accepts_writes, "accept a write")
         if self._syncs:
             self.wait_until(self._enables_syncs, "accept the setting for syncs")
+        self.wait_until(self._accepts_bursts, "accept concurrent writes")
 
     def _enables_syncs(self) -> bool:
         done = subprocess.run(
@@ -80,6 +83,20 @@ class SeaweedFs(Deployment):
             check=False,
         )
         return bool(re.search(r'"fsync":\s+true', done.stdout))
+
+    def _accepts_bursts(self) -> bool:
+        """The first concurrent writes after a start stall for seconds, and some of them fail."""
+        s3, bucket = self.store.s3(), self.store.bucket
+
+        def put(number: int) -> None:
+            s3.put_object(Bucket=bucket, Key=f"ready-{number}", Body=b"ready")
+
+        try:
+            with ThreadPoolExecutor(_BURST_CLIENT_COUNT) as pool:
+                list(pool.map(put, range(_BURST_WRITE_COUNT)))
+        except BotoCoreError, ClientError:
+            return False
+        return True
 
     def _accepts_writes(self) -> bool:
         """Whether the volume server has registered, which the health check does not wait for."""

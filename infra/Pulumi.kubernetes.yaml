@@ -4,7 +4,7 @@
 config:
   rucket:topology:
     substrate: kubernetes
-    image: registry.example.com/rucket:0.7.0 # build it with `rucketctl image`, and push it
+    image: registry.example.com/rucket:0.8.0 # build it with `rucketctl image`, and push it
     start_timeout_s: 600
     tls: {} # pods serve HTTPS with certificates from the stack's own CA
     data: keep # what `down` does with the volumes: keep or delete

@@ -87,7 +87,7 @@ Sign each request with AWS Signature Version 4 and the service name `s3`:
 ```console
 $ curl --aws-sigv4 aws:amz:us-east-1:s3 --user "$RUCKET_ACCESS_KEY:$RUCKET_SECRET_KEY" \\
     -H x-amz-content-sha256:UNSIGNED-PAYLOAD http://127.0.0.1:9000/_admin/v1/info
-{"version":"0.7.0","region":"us-east-1","node_id":"86c6249afa6bb28d",\
+{"version":"0.8.0","region":"us-east-1","node_id":"86c6249afa6bb28d",\
 "started_at":"2026-12-26T15:40:46.294+00:00"}
 ```
 

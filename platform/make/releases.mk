@@ -18,7 +18,7 @@ licenses: .tools/audit/installed ## List the licences of the server's dependenci
 	.tools/audit/bin/pip-licenses --python .venv/bin/python --order license --packages $$packages
 
 .PHONY: release
-release: .tools/audit/installed ## Build the wheel, the source archive and the bill of materials in dist/release (TAG=v0.7.0 must match the version)
+release: .tools/audit/installed ## Build the wheel, the source archive and the bill of materials in dist/release (TAG=v0.8.0 must match the version)
 	@rm -rf dist/release
 	.venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist/release .
 	$(if $(TAG),test -f "dist/release/rucket-$(TAG:v%=%)-py3-none-any.whl" || { echo "$(TAG) does not match the version in pyproject.toml. The build produced $$(ls dist/release)" >&2; exit 1; })

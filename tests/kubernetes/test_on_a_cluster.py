@@ -1,7 +1,7 @@
 """The chart on any Kubernetes, in a namespace of its own; some minutes.
 
 On a local one by `make kubernetes-test-all`; on the one that kubectl uses by
-`make kubernetes-test IMAGE=registry.example.com/rucket:0.7.0 [VALUES=FILE]`.
+`make kubernetes-test IMAGE=registry.example.com/rucket:0.8.0 [VALUES=FILE]`.
 """
 
 import pytest

@@ -17,8 +17,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -45,8 +45,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   maxUnavailable: 1
   selector:
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   maxUnavailable: 1
   selector:
@@ -94,8 +94,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   maxUnavailable: 1
   selector:
@@ -117,8 +117,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/secret-job.yaml
@@ -130,8 +130,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/serviceaccount.yaml
@@ -143,8 +143,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/configmap.yaml
@@ -156,8 +156,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 data:
   rucket.toml: |
     [cluster]
@@ -1518,8 +1518,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -1532,8 +1532,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: default-rucket-zones}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1547,8 +1547,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1564,8 +1564,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]} # Kubernetes cannot restrict this verb to a name.
   - {apiGroups: [""], resources: [secrets], resourceNames: ["rucket-generated-tls"], verbs: [get, patch]}
@@ -1582,8 +1582,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1598,8 +1598,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
 subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
 
@@ -1613,8 +1613,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-create-secret}
 subjects: [{kind: ServiceAccount, name: rucket-create-secret, namespace: "default"}]
 
@@ -1628,8 +1628,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-prepare}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1645,8 +1645,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
   annotations:
     traefik.ingress.kubernetes.io/service.serversscheme: https
 spec:
@@ -1670,8 +1670,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1694,8 +1694,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   replicas: 1
   selector:
@@ -1735,7 +1735,7 @@ spec:
           tolerationSeconds: 20
       containers:
         - name: guard
-          image: rucket:0.7.0
+          image: rucket:0.8.0
           imagePullPolicy: IfNotPresent
           command: ["python3","/scripts/guard.py"]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1781,10 +1781,10 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
   annotations:
-    checksum/pod: 8ece1f4b33394aa1e0072614fdcdf2978c8039321c3ed26acce7aeff0e9522ae
+    checksum/pod: 49acb7593791f37b37fae3e9fa93fdb86deff24b6b6cd3e5dccd950949ab9618
     rucket/drains-on-rollback: "true"
 spec:
   replicas: 3
@@ -1846,7 +1846,7 @@ spec:
       readinessGates: [{conditionType: rucket/rollout-may-continue}]
       initContainers:
         - name: prepare
-          image: rucket:0.7.0
+          image: rucket:0.8.0
           imagePullPolicy: IfNotPresent
           command: [python3, /config/prepare_pod.py]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1876,7 +1876,7 @@ spec:
             - {name: tls, mountPath: /tls}
       containers:
         - name: rucket
-          image: rucket:0.7.0
+          image: rucket:0.8.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
@@ -1953,13 +1953,13 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: rucket-create-secret-58051e82
+  name: rucket-create-secret-7dafbd38
   labels:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: rucket-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: rucket-0.8.0
 spec:
   template:
     metadata:
@@ -1990,7 +1990,7 @@ spec:
           value: '*.rucket-headless.default.svc.cluster.local rucket rucket.default rucket.default.svc
             rucket.default.svc.cluster.local rucket-console rucket-console.default rucket-console.default.svc
             rucket-console.default.svc.cluster.local localhost 127.0.0.1 ::1'
-        image: rucket:0.7.0
+        image: rucket:0.8.0
         imagePullPolicy: IfNotPresent
         name: create-secret
         securityContext:

@@ -20,8 +20,8 @@ NAME = "python:of-this-machine"
 PYTHON = Path(sys.executable).resolve()
 # Wheels need them, Python does not.
 _FURTHER_LIBRARIES = (
-    *("libstdc++.so.6", "libgcc_s.so.1"),
-    *("libdl.so.2", "libpthread.so.0", "librt.so.1", "libutil.so.1"),
+    *("libstdc++.so.6", "libgcc_s.so.1", "libz.so.1"),
+    *("libdl.so.2", "libpthread.so.0", "libresolv.so.2", "librt.so.1", "libutil.so.1"),
 )
 _LINKS = {name: f"usr/{name}" for name in ("bin", "lib", "lib64")}
 

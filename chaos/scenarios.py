@@ -61,6 +61,9 @@ _NEEDS_REGIONS = frozenset({Requirement.DEPLOYMENT})
 _METADATA_LOAD = Load(
     client_count=4, key_count=4, sizes_bytes=(100, 9_000, 60_000), has_metadata=True
 )
+# A conditional write gets 503 while its bucket's home is cut off or down. The scenarios for the
+# guarantees check those writes.
+_OUTAGE_LOAD = replace(_METADATA_LOAD, conditions=frozenset())
 _SMALL_STORE = {
     "storage.wal": {"segment_size_bytes": 4 * 1024 * 1024},
 }
@@ -615,7 +618,7 @@ _DEPLOYMENT = (
         (PlannedFault(Isolate(NodeRole.NEAREST), 4, 10),),
         duration_s=20,
         needs=_NEEDS_REGIONS,
-        load=replace(_METADATA_LOAD, is_versioned=True),
+        load=replace(_OUTAGE_LOAD, is_versioned=True),
         hypothesis=replace(_ALWAYS_AVAILABLE, divergence_count_min=100),
     ),
     Scenario(
@@ -625,7 +628,7 @@ _DEPLOYMENT = (
         (PlannedFault(Isolate(NodeRole.NEAREST, Direction.OUT), 4, 10),),
         duration_s=20,
         needs=_NEEDS_REGIONS,
-        load=_METADATA_LOAD,
+        load=_OUTAGE_LOAD,
         hypothesis=replace(_ALWAYS_AVAILABLE, divergence_count_min=4),
     ),
     Scenario(
@@ -635,7 +638,7 @@ _DEPLOYMENT = (
         (PlannedFault(NodeFault(NodeRole.NEAREST, KillAll()), 6, 8),),
         duration_s=26,
         needs=_NEEDS_REGIONS | {Requirement.FRONT},
-        load=replace(_METADATA_LOAD, is_versioned=True),
+        load=replace(_OUTAGE_LOAD, is_versioned=True),
         hypothesis=_KEEPS_SERVING,
     ),
     Scenario(
@@ -649,7 +652,7 @@ _DEPLOYMENT = (
         duration_s=26,
         needs=_NEEDS_REGIONS | {Requirement.FRONT},
         # A client's first change of tags waits for the isolated peers until the region is killed.
-        load=replace(_METADATA_LOAD, is_versioned=True, client_count=12),
+        load=replace(_OUTAGE_LOAD, is_versioned=True, client_count=12),
         hypothesis=replace(_KEEPS_SERVING, divergence_count_min=10),
     ),
 )

@@ -24,7 +24,7 @@ def test_every_kind_of_request_has_a_cost(tmp_path: Path) -> None:
     """All are answered as they should be, by a gateway and a node in this process."""
     costs = asyncio.run(request_path.measure(tmp_path, scale=0.01, round_count=1))
 
-    assert len(costs) == 16
+    assert len(costs) == 17
     assert all(cost.server_cpu_us > 0 and cost.yards > 0 for cost in costs)
 
 

@@ -134,6 +134,13 @@ class Deployment:
         """Returns an empty deployment that has only the settings that the operator wrote."""
         return type(self)(self.directory.with_name("second"), self.stack)
 
+    def restore_successor(self, target):
+        """Returns a successor into which the backup has been restored, as the manual describes."""
+        new = self.successor()
+        new.start()
+        new.require("restore", target)
+        return new
+
     def use_previous_release(self):
         """Selects the previous release for the next start."""
         (source := self.directory / "released").mkdir()
@@ -420,6 +427,12 @@ class TwoRegions(Deployment):
         single = Single(self.directory.with_name("second"), self.stack)
         single.entry.config["server"]["region"] = self.entry.region
         return single
+
+    def restore_successor(self, target):
+        new = super().restore_successor(target)
+        assert new.probe("ready") == 503, "a restored region must wait for the operator"
+        new.require("geo", "serve", "--yes")
+        return new
 
     def accept_replacement(self, disk):
         self.require("admin", "device", "replace", disk.path, "--yes")

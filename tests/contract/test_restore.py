@@ -17,9 +17,7 @@ def test_a_backup_and_the_settings_restore_a_lost_store(deployment, tmp_path):
     report = rehearse(tmp_path, saved, "--strict", s3_region=deployment.entry.region)
     assert report["versions"]["verified_bytes"] == sum(deployment.sizes.values())
     assert report["access_key_count"] == 1
-    new = deployment.successor()
-    new.start()
-    new.require("restore", target)
+    new = deployment.restore_successor(target)
 
     new.sizes, new.user = deployment.sizes, deployment.user
     new.verify()

@@ -30,6 +30,7 @@ def _post(server, query, body):
 @pytest.mark.slow
 def test_imported_versions_are_encrypted_durable_and_replicated(tmp_path):
     target = RucketProcess(tmp_path / "target")
+    target.config["storage"]["encryption"] = {"master_key": "6f" * 32}
     settings = {
         "storage": {"encryption": {"master_key": "5e" * 32}},
         "replication": {"targets": [target_settings("far", target)]},
@@ -58,6 +59,7 @@ def test_imported_versions_are_encrypted_durable_and_replicated(tmp_path):
         for put, data in changes:
             found = us.get_object(Bucket="data", Key=put.key, VersionId=put.version_id)
             assert (found["Body"].read(), found["ServerSideEncryption"]) == (data, "AES256")
-            assert far.get_object(Bucket="data", Key=put.key)["Body"].read() == data
+            replica = far.get_object(Bucket="data", Key=put.key)
+            assert (replica["Body"].read(), replica["ServerSideEncryption"]) == (data, "AES256")
     for server in regions.servers.values():
         rucket_output("verify", "-c", str(server.config_path))

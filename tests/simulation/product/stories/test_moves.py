@@ -322,7 +322,7 @@ def test_a_deletion_that_a_region_passes_on_without_the_new_name_stays_pending(v
         await regions.tasks.sleep(5)
         assert (await regions.do("us", "GET /one/key")).body.decode() == BODY
         (pending,) = _pending(regions)
-        assert "the object was moved to two/key" in pending.reason
+        assert "the object was moved or copied to two/key" in pending.reason
 
         regions.streams.cut.clear()
         await regions.tasks.sleep(15)

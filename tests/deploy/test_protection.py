@@ -239,3 +239,22 @@ def test_a_run_that_skips_the_handover_removes_no_region(project, option):
     project.run("up")
     assert not project.node_directory("us", "us-1").exists()
     assert project.s3("eu").get_object(Bucket="photos", Key="a")["Body"].read() == b"kept"
+
+
+@pytest.mark.slow
+def test_a_region_does_not_return_while_its_earlier_handover_counts(project):
+    eu, us = region("eu", buckets=[{"name": "photos"}]), region("us")
+    for each, port in zip((eu, us), free_ports(2), strict=True):
+        each["nodes"][0]["geo_port"] = port
+    both = {"replicate": True, "data": "delete", "regions": [eu, us]}
+    for stack in (both, both | {"regions": [eu]}):
+        project.declare(stack)
+        project.run("up")
+    project.declare(both)
+
+    skipping = project.pulumi(*_UP, "--exclude", _urn(project, "-replication"), expect=1)
+
+    assert "Region us was not added" in skipping.all
+    assert not project.node_directory("us", "us-1").exists()
+    project.run("up")
+    assert _buckets(project.s3("us")) == {"photos"}

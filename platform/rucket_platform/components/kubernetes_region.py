@@ -146,7 +146,7 @@ class KubernetesRegion(Region):
         if shared is not None:
             values["geo"] = {
                 "regions": self._region_addresses(shared.topology),
-                "secret": shared.replication.geo_secret,
+                "secret": shared.geo_secret_of(region.name),
                 "service": self._replication_service(pods),
             }
         return values

@@ -61,6 +61,25 @@ class SharedArgs:
     topology: topology.Topology
     user_keys: dict[str, pulumi.Output[Any]] = field(default_factory=dict)
 
+    def geo_secret_of(self, region: str) -> pulumi.Output[str]:
+        """Return the replication secret, which a region gets only if it counts as a member.
+
+        If the record of an earlier handover remained, the region's next removal would skip its own.
+        """
+        secret = self.replication.geo_secret
+
+        def admit(handed_over: list[str] | None) -> pulumi.Output[str]:
+            if region in (handed_over or ()):
+                raise pulumi.RunError(
+                    f"Region {region} was not added, because an option of Pulumi has skipped the "
+                    "resource that records the replicating regions. Run `up` without `--target`, "
+                    "`--exclude` or `ignore_changes`."
+                )
+            return secret
+
+        # Only a real update of the resource removes a region from the record.
+        return secret if pulumi.runtime.is_dry_run() else self.replication.handed_over.apply(admit)
+
 
 @dataclass(frozen=True, slots=True)
 class RegionArgs:
@@ -282,7 +301,7 @@ class Region(pulumi.ComponentResource):
             sections[GEO] = merged_tables(
                 sections.get(GEO, {}),
                 self._geo_settings(node, self._args.deployment.topology),
-                {"secret": self._args.deployment.replication.geo_secret},
+                {"secret": self._args.deployment.geo_secret_of(region.name)},
             )
         return sections
 

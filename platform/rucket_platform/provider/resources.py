@@ -170,6 +170,7 @@ class Replication(_Resource[ReplicationArgs]):
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
     geo_secret: pulumi.Output[str]
+    handed_over: pulumi.Output[list[str] | None]
     replaced_pair_digest: pulumi.Output[str | None]
 
 
@@ -290,6 +291,7 @@ class HostSecrets(_Resource[HostSecretsArgs]):
     secret_access_key: pulumi.Output[str]
     secret: pulumi.Output[str]
     sealing_key: pulumi.Output[str | None]
+    handed_over: pulumi.Output[list[str] | None]
     replaced_pair_digest: pulumi.Output[str | None]
 
     @property

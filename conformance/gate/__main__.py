@@ -267,7 +267,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--load", dest="workload", metavar="PROFILE|FILE", help="also measure this workload")
     add("--rate", metavar="N", type=number(0.1, 10_000_000), help="requests per second of the load")
     add("--concurrency", metavar="N", type=positive_int, help="number of users of the load")
-    add("--duration-s", metavar="N", type=positive_int, help="duration of the load (default: 60)")
+    add(
+        "--duration-s",
+        metavar="N",
+        type=positive_int,
+        help="duration of the timed load (default: 60)",
+    )
     add(
         "--tolerance-percent",
         metavar="N",

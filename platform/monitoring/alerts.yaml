@@ -449,7 +449,7 @@ groups:
       severity: warning
     annotations:
       summary: Region {{ $labels.exported_region }} is unreachable from region {{ $labels.region }}
-      description: The region is down, or the link to it is cut. New objects have no replica there, and changes to buckets and identities get 503.
+      description: The region is down, or the link to it is cut. New objects have no replica there, and changes to existing buckets and identities get 503.
       runbook: docs/reference/alerts.md#rucketregionunreachable
   - alert: RucketRegionRefusesChanges
     expr: max by (region, exported_region) (rucket_region_link_broken{state="refused"}) > 0

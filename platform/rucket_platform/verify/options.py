@@ -79,7 +79,7 @@ def add_options(parser: argparse.ArgumentParser, report: Path) -> None:
     )
     defaults = Options()
     for flag, default, meaning in (
-        ("--load-s", defaults.load_s, "duration of the load"),
+        ("--load-s", defaults.load_s, "duration of the check `Verified load`"),
         ("--certificate-days", defaults.certificate_days, "fail if a certificate expires sooner"),
     ):
         parser.add_argument(

@@ -79,7 +79,7 @@ def away(
         if is_planned:
             typer.echo(
                 f"clients that still reach {names} can use deleted keys and take the same lock "
-                "there\nobjects may expire although unsent tags or rules there would keep them\n"
+                "there\nlifecycle rules may delete objects that an unsent change there protects\n"
                 "nothing was changed: pass --yes to proceed"
             )
     _print_failures(view, cancels=cancels)
@@ -96,7 +96,7 @@ def _print_view(view: dict[str, Any], names: str, moved_count: int) -> None:
         "region": names,
         "away": "no" if since_ms is None else f"since {format_time(since_ms)}",
         "applies in": ", ".join([view["local_region"], *view["notified"]]),
-        "buckets that expire here": f"{view['expiring_count']:,}",
+        "lifecycle buckets here": f"{view['expiring_count']:,}",
         "homes moved here": f"{moved_count:,}" if moved_count else "",
         "homes in that region": ", ".join(homes),
         "Global buckets": blocked if view["blocked_count"] else "",

@@ -470,7 +470,7 @@ RULES: Final = (
         above(_BROKEN, 0, "max by (region, exported_region)", state=("unreachable",)),
         "Region {region} is unreachable",
         "The region is down, or the link to it is cut. New objects have no replica there, and "
-        "changes to buckets and identities get 503.",
+        "changes to existing buckets and identities get 503.",
     ),
     Rule(
         REGION_REFUSES_CHANGES,

@@ -360,12 +360,13 @@ RUNBOOKS: Final = {
         "fragments. Keep the files in each device's `quarantine` directory until then.",
     ),
     "RucketRegionBehind": _runbook(
-        "regions.md#setting-up-regions",
-        "Run `rucket geo status` in this region. The output gives the state of each connection "
-        "and the reason for a delay.",
+        "regions.md#monitoring-replication",
+        "Run `rucket geo status` in the sending region. The output gives the state of each "
+        "connection and the reason for a delay.",
         "Check that the other region is running and reachable, and that the "
         "`region-replication` job is not paused.",
-        "Replication catches up automatically. Do not remove this region until the lag is zero.",
+        "Replication catches up automatically. Do not remove the sending region until "
+        "`rucket geo verify` exits with 0 there.",
     ),
     "RucketRegionUnreachable": _runbook(
         "regions.md#when-a-region-is-down",

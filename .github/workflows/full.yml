@@ -25,6 +25,7 @@ jobs:
           - extended-hosts
           - extended-integrations
           - extended-kubernetes
+          - extended-promises
           - extended-versions
           - hosts
           - integrations

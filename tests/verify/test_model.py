@@ -535,7 +535,7 @@ def test_a_script_runs_behind_a_rate_limit_with_only_virtual_hosts(
         store = server.start().connection()
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", store.access_key_id)
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", store.secret_access_key)
-        with virtual_hosts_only(tmp_path, store.endpoint, rate=20) as endpoint:
+        with virtual_hosts_only(tmp_path, store.endpoint, rate=4) as endpoint:
             subprocess.run([sys.executable, "-", endpoint], input=source, text=True, check=True)
 
 

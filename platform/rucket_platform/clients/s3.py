@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from botocore.config import Config
@@ -60,10 +62,20 @@ def s3_client(
             ).merge(Config() if has_sdk_checksums else WITHOUT_SDK_CHECKSUMS),
         )
     client.meta.events.register("before-call.s3.ListObjectVersions", request_amazon_format)
+    client.meta.events.register("needs-retry.s3", partial(_reconnect_after_refused_upload, client))
     if connection.pacer is not None:
         # This event occurs for each attempt, and a signature must not age during the wait.
         client.meta.events.register("before-sign.s3", connection.pacer.wait)
     return client
+
+
+def _reconnect_after_refused_upload(
+    client: S3Client, response: Any, request_dict: dict[str, Any], **_: object
+) -> None:
+    """boto3 withholds the body, so a proxy such as nginx would take the next request for it."""
+    is_refused = response is not None and response[0].status_code >= HTTPStatus.MULTIPLE_CHOICES
+    if is_refused and "Expect" in request_dict["headers"]:
+        client.close()  # Requests in progress continue, and later requests open new connections.
 
 
 def retrying_client(

@@ -33,8 +33,16 @@ session.events.register_first("needs-retry.s3", lambda response, attempts, **_: 
     and attempts < 30 else None)  # Wait while the store throttles.
 
 
+def connect(**options):
+    s3 = session.client("s3", endpoint_url=sys.argv[1], **options)
+    # After it has refused an upload, a proxy can take the next request for the missing body.
+    s3.meta.events.register("needs-retry.s3", lambda response, **_: s3.close() if response and
+        response[0].status_code >= 300 else None)
+    return s3
+
+
 def client(style=STYLE, **options):
-    return session.client("s3", endpoint_url=sys.argv[1], config=botocore.config.Config(
+    return connect(config=botocore.config.Config(
         s3={"addressing_style": style}, retries={"max_attempts": 0}, parameter_validation=False,
         request_checksum_calculation="when_required", **options))
 
@@ -72,8 +80,8 @@ _UNENCODED = '''def unencoded():
     return other
 '''
 _WRONG = """def with_keys(access_key, secret_key):
-    return session.client("s3", endpoint_url=sys.argv[1], config=s3.meta.config,
-                          aws_access_key_id=access_key, aws_secret_access_key=secret_key)
+    return connect(config=s3.meta.config,
+                   aws_access_key_id=access_key, aws_secret_access_key=secret_key)
 """
 _DATE = '''def date(key, seconds, starts={}):
     """Return a date relative to the first request that gave a key a retention."""

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 FULL_ACCESS = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 READ_IAM = "arn:aws:iam::aws:policy/IAMReadOnlyAccess"
+IN_FORCE = "ServiceUnavailable.*The change is in force"
 
 
 def _iam(server: RucketProcess) -> Any:
@@ -68,7 +69,8 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
         await_both("Active", FULL_ACCESS)
 
         old.stop()
-        switch(new, "Inactive")
+        with pytest.raises(ClientError, match=IN_FORCE):
+            switch(new, "Inactive")
         new.stop()
         old.start()
         _iam(old).attach_user_policy(UserName="app", PolicyArn=READ_IAM)
@@ -79,11 +81,13 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
         await_both("Active", FULL_ACCESS, READ_IAM)
 
         old.stop()
-        _iam(new).detach_user_policy(UserName="app", PolicyArn=FULL_ACCESS)
+        with pytest.raises(ClientError, match=IN_FORCE):
+            switch(new, "Inactive")
         old.command = None
         old.environment.clear()
         old.start()
-        switch(old, "Inactive")
+        await_both("Inactive", FULL_ACCESS, READ_IAM)
+        _iam(old).detach_user_policy(UserName="app", PolicyArn=FULL_ACCESS)
         await_both("Inactive", READ_IAM)
 
 

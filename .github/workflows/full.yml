@@ -26,6 +26,7 @@ jobs:
           - extended-integrations
           - extended-kubernetes
           - extended-promises
+          - extended-upgrades
           - extended-versions
           - hosts
           - integrations

@@ -42,6 +42,9 @@ TIMED_ALL_THE_SAME = (
 )
 """Files among those that start real servers."""
 
+LONGEST = ("tests/upgrade/test_archives.py",)
+"""Files that start first, because they would otherwise keep one worker busy after all others."""
+
 NICENESS = 5
 UNTIMED_TIMEOUT_S = 900
 """At that priority a test gets a quarter of a busy core."""
@@ -81,7 +84,8 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Backgro
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """More time for tests that may run in the background."""
+    """Moves the longest files to the front, and gives more time to tests in the background."""
+    items.sort(key=lambda item: not item.nodeid.startswith(LONGEST))
     for item in items:
         if is_untimed(item.nodeid):
             item.add_marker(pytest.mark.timeout(UNTIMED_TIMEOUT_S), append=False)

@@ -188,13 +188,14 @@ def _check_backup(mode, release, directory, stack):
 @pytest.mark.parametrize(
     ("mode", "release", "stride"),
     [
-        ("server", "6bf55c4", 1),
-        ("server", "503679c", 1),
+        # Each case takes minutes, so the release suite has only the upgrade from the last release.
         ("server", "8492525", 1),
+        pytest.param("server", "6bf55c4", 1, marks=pytest.mark.long),
+        pytest.param("server", "503679c", 1, marks=pytest.mark.long),
         # Several nodes take hundreds of steps, and their order differs in each run.
-        ("cluster", "503679c", 11),
-        ("machine", "3a9c29a", 11),
-        ("database", "1e9dd9d", 11),
+        pytest.param("cluster", "503679c", 11, marks=pytest.mark.long),
+        pytest.param("machine", "3a9c29a", 11, marks=pytest.mark.long),
+        pytest.param("database", "1e9dd9d", 11, marks=pytest.mark.long),
     ],
 )
 def test_an_upgrade_that_is_killed_at_any_step_continues(mode, release, stride, tmp_path):

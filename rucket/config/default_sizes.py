@@ -23,6 +23,9 @@ _NODE_BYTES_MIN: Final = 128 * _MIB
 _WORKER_BYTES_MIN: Final = 96 * _MIB
 """What a node and a worker use under load, with their smallest buffers and caches."""
 
+_CLUSTER_WORKER_BYTES: Final = 64 * _MIB
+"""What a worker of a cluster also holds: fragments for other nodes, and their encrypted copies."""
+
 _PEER_REGION_BYTES: Final = 192 * _MIB
 """The largest window of data in transit to another region, with its encoded copies."""
 
@@ -60,9 +63,14 @@ class MemoryShare(NamedTuple):
     worker_count: int
     node_count: int = 1
     peer_region_count: int = 0
+    is_cluster: bool = False
+
+    def _transit_bytes(self) -> int:
+        cluster_bytes = self.worker_count * _CLUSTER_WORKER_BYTES if self.is_cluster else 0
+        return cluster_bytes + self.peer_region_count * _PEER_REGION_BYTES
 
     def _worker_bytes(self) -> float:
-        shared_bytes = self.node_count * _SHARED_BYTES + self.peer_region_count * _PEER_REGION_BYTES
+        shared_bytes = self.node_count * _SHARED_BYTES + self._transit_bytes()
         return (read_limits().memory_bytes - shared_bytes) / self.worker_count
 
     def requests_in_flight(self, usual_count: int) -> int:
@@ -76,7 +84,7 @@ class MemoryShare(NamedTuple):
 
     def _needed_bytes(self) -> int:
         process_bytes = self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
-        return _CODE_BYTES + process_bytes + self.peer_region_count * _PEER_REGION_BYTES
+        return _CODE_BYTES + process_bytes + self._transit_bytes()
 
     def background_transfers(self, usual_count: int) -> int:
         """Returns how many blobs a node may repair or re-encode at once.

@@ -337,10 +337,11 @@ class ServerSettings(Section):
         node._fit_memory()  # noqa: SLF001
         return node
 
-    def with_peer_regions(self, count: int) -> ServerSettings:
-        """Returns settings whose defaults leave memory for the transfers to other regions."""
+    def with_peers(self, region_count: int, *, is_cluster: bool) -> ServerSettings:
+        """Returns settings whose defaults leave memory for transfers to other nodes and regions."""
         server = self.model_copy()
-        server._memory_share = self.memory_share._replace(peer_region_count=count)  # noqa: SLF001
+        share = self.memory_share._replace(peer_region_count=region_count, is_cluster=is_cluster)
+        server._memory_share = share  # noqa: SLF001
         server._fit_memory()  # noqa: SLF001
         return server
 
@@ -716,10 +717,11 @@ class Settings(BaseSettings):
         return "" if self.storage.sync.is_always else "storage.sync"
 
     @model_validator(mode="after")
-    def _reserve_memory_for_regions(self) -> Self:
-        if self.geo.is_enabled:  # The model is frozen, so `setattr` would fail.
-            server = self.server.with_peer_regions(len(self.geo.regions) - 1)
-            object.__setattr__(self, "server", server)
+    def _reserve_memory_for_peers(self) -> Self:
+        region_count = len(self.geo.regions) - 1 if self.geo.is_enabled else 0
+        if region_count or self.cluster.is_enabled:
+            server = self.server.with_peers(region_count, is_cluster=self.cluster.is_enabled)
+            object.__setattr__(self, "server", server)  # The model is frozen.
         return self
 
     @model_validator(mode="after")

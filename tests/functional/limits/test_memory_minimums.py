@@ -71,7 +71,9 @@ def _write_and_read(client, key, body):
     ],
 )
 def test_no_process_is_killed_at_the_stated_minimum(tmp_path, mode, node_count, worker_count):
-    limit_bytes = MemoryShare(worker_count, node_count, int(mode == "regions"))._needed_bytes()
+    is_cluster = mode in ("cluster", "database")
+    share = MemoryShare(worker_count, node_count, int(mode == "regions"), is_cluster)
+    limit_bytes = share._needed_bytes()
     body = os.urandom(8 * _MIB)
     with ExitStack() as stack:
         servers = servers_of(mode, tmp_path, stack)

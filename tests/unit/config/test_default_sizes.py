@@ -86,8 +86,22 @@ def test_each_other_region_raises_the_minimum(monkeypatch):
     assert (server.cache_percent, server.body_memory_bytes_max) == (5, 16 * MIB)
 
 
-@pytest.mark.parametrize("node_count", [1, 3, 5])
-def test_the_manual_states_the_minimum_that_the_server_checks(node_count):
-    needed_mib = default_sizes.MemoryShare(node_count, node_count)._needed_bytes() // MIB
+def test_a_node_of_a_cluster_reserves_memory_for_the_other_nodes(monkeypatch):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, 320 * MIB))
+    peers = ["a=10.0.0.1:9001", "b=10.0.0.2:9001", "c=10.0.0.3:9001"]
+    cluster = {"peers": peers, "node_id": "a", "secret": "s" * 32}
+
+    server = Settings.model_validate({"cluster": cluster}).server
+
+    assert "needs at least 384 MiB" in server.memory_share.describe_shortage()
+    assert server.body_memory_bytes_max == 16 * MIB
+
+
+@pytest.mark.parametrize(
+    ("node_count", "is_cluster"), [(1, False), (1, True), (3, False), (5, False)]
+)
+def test_the_manual_states_the_minimum_that_the_server_checks(node_count, is_cluster):
+    share = default_sizes.MemoryShare(node_count, node_count, is_cluster=is_cluster)
+    needed_mib = share._needed_bytes() // MIB
 
     assert f" {needed_mib:,} MiB" in (REPOSITORY / "docs/guides/layouts.md").read_text()

@@ -270,4 +270,7 @@ async def run_all(sender: Sender, operations: Iterable[Callable[[], Awaitable[No
         for task in tasks:
             task.cancel()
     if errors:
-        raise errors[0]
+        try:
+            raise errors[0]
+        finally:
+            errors.clear()  # The errors refer to this list through their frames.

@@ -142,4 +142,7 @@ class WindowedPieces(PieceSender):
         for task in running:
             await task
         if errors:
-            raise errors[0]
+            try:
+                raise errors[0]
+            finally:
+                errors.clear()  # The errors refer to this list through their frames.

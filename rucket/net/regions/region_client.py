@@ -18,6 +18,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, override
 
 from rucket.model.errors import RegionOutdatedError, RegionRejectedError, RegionUnreachableError
+from rucket.model.handled_errors import release_frames
 from rucket.model.messages.backlog_messages import BacklogQuery, BacklogReport
 from rucket.model.messages.comparison_messages import CompareReply
 from rucket.model.messages.conflict_messages import ErasureReply, ErasureRequest
@@ -243,6 +244,7 @@ class RegionClient(PeerRegion, NodeChoice, Throttled):
             try:
                 response = send(node)
             except REQUEST_ERRORS as error:
+                release_frames(error)  # Its frames refer to this list, and to the request's data.
                 failures.append((node, error))
             else:
                 # A slow node stays in use, because it has the unfinished uploads.

@@ -370,7 +370,8 @@ def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) 
             eu.put_object(Bucket="bucket", Key=key, Body=body, StorageClass="STANDARD_IA")
         sender.kill()
         cold.rename(unmounted)
-        eu, _ = regions.start(stack)
+        receiver.start()
+        regions.start_closed(NAMES[0], stack)  # A region that lacks most objects is not ready.
         wait_until(lambda: peer()["pending_versions"] == 2, "two pending versions")
         assert eu.head_object(Bucket="bucket", Key="large")["ReplicationStatus"] == "PENDING"
 

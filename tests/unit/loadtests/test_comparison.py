@@ -108,7 +108,7 @@ def test_a_disturbance_of_both_stores_hides_no_slowdown_and_raises_no_alarm():
 @pytest.mark.slow
 def test_alternating_rounds_find_the_slow_operation_and_leave_no_data(tmp_path):
     with memory_store() as first, memory_store() as second:
-        second.intercept = lambda request: request.method == "HEAD" and time.sleep(0.15)
+        second.intercept = lambda request: request.command == "HEAD" and time.sleep(0.15)
         load = "--mix get=3,head=1 --objects 4 --rate 40 --rounds 14 --fail-on-regression 200"
         output = run_load(f"alternate small {first.url} {second.url} {load} --report {tmp_path}", 1)
         assert not first.objects

@@ -61,8 +61,7 @@ class _Pair:
         near.retry(lambda: near.client().create_bucket(Bucket=BUCKET))
         near.await_status(lambda status: status["state"] == "healthy")
         near.write(6)
-        far_client = boto_client(near.entry, "s3", endpoint_url=self.far.endpoint)
-        wait_until(lambda: self._reads_all(far_client), "the replication")
+        self.await_replication()
 
         nodes = ",".join(server.endpoint for server in near.servers)
         command = [sys.executable, "-m", "rucket_platform.front", "--state-dir", self._state]
@@ -82,6 +81,10 @@ class _Pair:
                 for key, size in self.near.sizes.items()
             )
         return False
+
+    def await_replication(self):
+        far_client = boto_client(self.near.entry, "s3", endpoint_url=self.far.endpoint)
+        wait_until(lambda: self._reads_all(far_client), "the replication")
 
     @property
     def routing(self):
@@ -199,6 +202,14 @@ def test_clients_leave_a_cluster_only_when_it_has_lost_too_many_disks(tmp_path, 
     pair = _Pair(MODES[mode](tmp_path, stack), stack)
     near = pair.near
     pair.refetching("pause")
+
+    def has_fragments():
+        near.write(3)
+        return any(file.stat().st_size < LARGE for file in near.disks[0].path.rglob("files/??/*"))
+
+    if mode == "slots":  # A new cluster may store replicas at first, which one node can serve.
+        wait_until(has_fragments, "an erasure-coded object")
+        pair.await_replication()
 
     near.disks[near.victim + 1].pull()
     near.await_trouble()

@@ -23,26 +23,21 @@ if TYPE_CHECKING:
     from rucket_platform.s3model.model.exchange import Difference, Path
     from rucket_platform.s3model.steps import Pause
 
+# The scripts send no `Expect` header. After a refusal, nginx would take the next request for the
+# body that boto3 has withheld.
 _START = """import datetime as dt, random, sys, time, uuid
-import boto3, botocore.config, botocore.exceptions
+import boto3, botocore.config, botocore.exceptions, botocore.handlers
 
 session, BUCKET = boto3.Session(), f"s3-model-{uuid.uuid4().hex[:12]}"
 STYLE = "path"
 session.events.register_first("needs-retry.s3", lambda response, attempts, **_: 0.5 if response and
     (response[0].status_code == 429 or response[1].get("Error", {}).get("Code") == "SlowDown")
     and attempts < 30 else None)  # Wait while the store throttles.
-
-
-def connect(**options):
-    s3 = session.client("s3", endpoint_url=sys.argv[1], **options)
-    # After it has refused an upload, a proxy can take the next request for the missing body.
-    s3.meta.events.register("needs-retry.s3", lambda response, **_: s3.close() if response and
-        response[0].status_code >= 300 else None)
-    return s3
+session.events.unregister("before-call.s3", botocore.handlers.add_expect_header)
 
 
 def client(style=STYLE, **options):
-    return connect(config=botocore.config.Config(
+    return session.client("s3", endpoint_url=sys.argv[1], config=botocore.config.Config(
         s3={"addressing_style": style}, retries={"max_attempts": 0}, parameter_validation=False,
         request_checksum_calculation="when_required", **options))
 
@@ -80,8 +75,8 @@ _UNENCODED = '''def unencoded():
     return other
 '''
 _WRONG = """def with_keys(access_key, secret_key):
-    return connect(config=s3.meta.config,
-                   aws_access_key_id=access_key, aws_secret_access_key=secret_key)
+    return session.client("s3", endpoint_url=sys.argv[1], config=s3.meta.config,
+                          aws_access_key_id=access_key, aws_secret_access_key=secret_key)
 """
 _DATE = '''def date(key, seconds, starts={}):
     """Return a date relative to the first request that gave a key a retention."""

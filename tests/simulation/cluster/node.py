@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.model.errors import DataDirectoryError, StorageFullError
 from rucket.state.rows import applied_position
 from tests.simulation.cluster.node_world import NodeWorld
 from tests.simulator.breakable_disk import Fault
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
     from tests.simulator.machine import SimulatedMachine
+    from tests.simulator.process import Process
 
 
 class Node(NodeWorld):
@@ -40,6 +42,16 @@ class Node(NodeWorld):
         if self.is_full:
             role.is_ready()
         return super().may_start(role)
+
+    def _prepare_devices(self, process: Process) -> None:
+        """A new node refuses a full device. It then ends, as on a full data directory."""
+        is_new = not self.machine.device.names.find(self.directory(process).devices.registry)
+        try:
+            super()._prepare_devices(process)
+        except DataDirectoryError as error:
+            if is_new and isinstance(error.__cause__, StorageFullError):
+                raise StorageFullError(str(error)) from error
+            raise
 
     def fill_disk(self, *, is_whole: bool) -> None:
         """Leaves no free space on the blob devices, or on the whole disk including the logs."""

@@ -54,6 +54,11 @@ def test_a_dead_node_keeps_its_slots_in_a_cluster_of_three_nodes():
     run_seed(600060112)
 
 
+@pytest.mark.slow
+def test_a_new_node_starts_once_its_full_device_has_space():
+    run_seed(565587284)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """A failure can therefore be replayed."""
     assert run_seed(1) == run_seed(1)

@@ -555,7 +555,9 @@ class _Preparation:
 
 
 def _unusable(path: str, error: DeviceError | StorageFullError) -> DataDirectoryError:
-    return DataDirectoryError(
-        f"the device {path} can't be used: {error}. In storage.devices, specify a directory that "
-        "this user can write to"
+    advice = (
+        "Free some space on it, or specify another directory in storage.devices"
+        if isinstance(error, StorageFullError)
+        else "In storage.devices, specify a directory that this user can write to"
     )
+    return DataDirectoryError(f"the device {path} can't be used: {error}. {advice}")

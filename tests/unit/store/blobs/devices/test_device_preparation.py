@@ -245,6 +245,14 @@ def test_a_new_device_that_cannot_be_used_is_refused(start: Start) -> None:
         start("a", "b")
 
 
+def test_the_refusal_of_a_full_new_device_asks_for_space(start):
+    start.disk.faults[start.path("b")] = Fault.FULL
+    (start.root / "b").mkdir()
+
+    with pytest.raises(DataDirectoryError, match=r"/b can't be used: .*Free some space"):
+        start("a", "b")
+
+
 def test_a_prepared_device_takes_blobs(start: Start) -> None:
     """Its directories are there."""
     start("a")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule, placement_nodes
 from rucket.cluster.slots import LocalSlot, PeerSlot, name_slots, node_of
 from rucket.model.device_numbers import classes_by_number
+from rucket.model.errors import DeviceForgottenError, DeviceUnavailableError, OperatingError
 from rucket.model.records import NodeState
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.placement import UNKNOWN_CLASSES
@@ -66,6 +67,7 @@ class Members:
         is_rebalancing_enabled: Whether fully redundant blobs are moved to their assigned holders.
         reported_classes: See `ReportedClasses`. This list is updated in place, so callers may keep
             it.
+        read_nodes: Reads the current nodes from the index. It blocks, and any thread may call it.
     """
 
     def __init__(
@@ -81,6 +83,7 @@ class Members:
         self.full_map = self.map
         self.is_rebalancing_enabled = True
         self.reported_classes = list(UNKNOWN_CLASSES)
+        self.read_nodes: Callable[[], Iterable[ClusterNode]] = tuple
         self._subscribers: list[deque[ClusterMap]] = []
         self._connect = connect
         self._initial_policy = Policy(rule)
@@ -220,6 +223,32 @@ class Members:
         likely = self.peers_named(dict.fromkeys(preferred))
         peers = likely + [each for each in self.peers if each not in likely]
         return sorted(peers, key=lambda peer: peer.is_unhealthy)
+
+    def require_all_tried(self, peers: Iterable[BlobPeer], error: Exception) -> None:
+        """Checks that a read has tried every node, before its blob counts as missing or corrupt.
+
+        The members follow the index with a delay. A node that has just caught up can therefore
+        know of a blob before it knows the nodes that hold the blob.
+
+        Args:
+            peers: The value of `peers` when the read began.
+
+        Raises:
+            DeviceUnavailableError: The index has further nodes.
+        """
+        if isinstance(error, DeviceUnavailableError) and not isinstance(
+            error, DeviceForgottenError
+        ):
+            return  # The error claims no loss, and the index may be on a disk that hangs.
+        try:
+            names = {node.name for node in self.read_nodes()}
+        except OperatingError:
+            return  # The caller's error says more about the blob.
+        if untried := names - {self.local_name, *(peer.name for peer in peers)}:
+            raise DeviceUnavailableError(
+                "a blob cannot be read yet, because it may be on nodes that have just joined the "
+                f"cluster: {', '.join(sorted(untried))}. Try again"
+            ) from error
 
     def should_hold_group(self, group: int) -> bool:
         """Returns whether this node should hold replicas of a placement group."""

@@ -108,6 +108,26 @@ class ReplicatedReader:
             reader.close()
 
 
+class CheckedReader:
+    """A `BlobReader` that lets `check` replace the error of a failed read."""
+
+    __slots__ = ("_check", "_reader", "close", "read_cached", "size_bytes")
+
+    def __init__(self, reader: BlobReader, check: Callable[[Exception], None]) -> None:
+        self._reader = reader
+        self._check = check
+        self.size_bytes = reader.size_bytes
+        self.read_cached, self.close = reader.read_cached, reader.close
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """See `BlobReader.read`."""
+        try:
+            return self._reader.read(offset, size_bytes)
+        except FAILOVER_ERRORS as error:
+            self._check(error)
+            raise
+
+
 class _RemoteReader:
     """A `BlobReader` for a replica on another node. Sequential reads trigger read-ahead."""
 

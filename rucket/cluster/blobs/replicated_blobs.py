@@ -22,6 +22,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Final, override
 
 from rucket import blob_deletion
@@ -29,6 +30,7 @@ from rucket.cluster.blobs.coded_blobs import open_coded
 from rucket.cluster.blobs.fragment_writers import FragmentWriters, SlotWriters
 from rucket.cluster.blobs.replica_readers import (
     FAILOVER_ERRORS,
+    CheckedReader,
     ReplicatedReader,
     open_remote_replica,
 )
@@ -501,6 +503,14 @@ class ReplicatedBlobs(Blobs):
 
     @override
     def open_at(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobReader:
+        check = partial(self._members.require_all_tried, self._members.peers)
+        try:
+            return CheckedReader(self._open_anywhere(blob_id, offset, size_bytes), check)
+        except FAILOVER_ERRORS as error:
+            check(error)
+            raise
+
+    def _open_anywhere(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobReader:
         peers = self._members.peers_for(blob_id)
         coding = coding_of(blob_id)
         if coding is not None:
@@ -538,7 +548,9 @@ class ReplicatedBlobs(Blobs):
         reader = self._local.open_cached(blob_id)
         if reader is None:
             return None
-        return ReplicatedReader(blob_id, reader, self._members.peers_for(blob_id))
+        members = self._members
+        check = partial(members.require_all_tried, members.peers)
+        return CheckedReader(ReplicatedReader(blob_id, reader, members.peers_for(blob_id)), check)
 
 
 class _SkippedReplica(BlobWriter):

@@ -37,6 +37,7 @@ class StreamedBlob:
         index: The position of the range in the stream.
         end: The end of the range.
         size_bytes_min: The assumed size of the blob, which determines the last stripe's layout.
+        check: Lets `Members.require_all_tried` replace the error of a failed read.
     """
 
     index: int
@@ -46,6 +47,7 @@ class StreamedBlob:
     nodes: FragmentNodes
     sources: Mapping[str, FragmentSource]
     hedging: HedgeDelay
+    check: Callable[[Exception], None]
 
     def too_short(self) -> CorruptionError:
         """Returns the error for a blob that ends before its range does."""

@@ -91,6 +91,7 @@ class FragmentStreams(BlobStreams):
         coding = coding_of(blob_id)
         assert coding is not None, "only erasure-coded blobs are streamed"
         profile = Profile(*coding)
+        check = partial(members.require_all_tried, members.peers)
         sources = {members.local_name: self._local} | {peer.name: peer for peer in members.peers}
         direct = {} if self._siblings is None else self._siblings.sources(members.peers)
         sources.update(direct)
@@ -113,7 +114,7 @@ class FragmentStreams(BlobStreams):
         end = wanted.offset + wanted.size_bytes
         size_bytes_min = max(end, wanted.blob_size_bytes_min)
         return StreamedBlob(
-            index, end, size_bytes_min, coder_for(profile), nodes, sources, self.hedging
+            index, end, size_bytes_min, coder_for(profile), nodes, sources, self.hedging, check
         )
 
     def record_locations(self, nodes: FragmentNodes) -> None:
@@ -179,7 +180,9 @@ class _Stream(BlobStream):
             # Fragments that are damaged in different stripes can still provide each stripe.
             self._run_stripes = 1
         else:
-            raise fetch.gathering.error()
+            error = fetch.gathering.error()
+            fetch.blob.check(error)
+            raise error
         if self._parts is None:
             self.close()
             self._blob, self._offset = fetch.blob, fetch.start

@@ -35,7 +35,7 @@ from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.tables.cluster import blob_address
 from rucket.daemon.children.stuck_readers import watch_direct_writes
-from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.membership.cluster_nodes import current_nodes, read_cluster
 from rucket.daemon.membership.identity import identity_of
 from rucket.daemon.sharing.sibling_stores import MachineSibling
 from rucket.daemon.sharing.siblings import SIBLINGS, Port
@@ -79,7 +79,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.garbage.peer_deletions import permit_peer_deletion
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.files.file_blobs import FileBlobs
-from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
 from rucket.store.space_budget import Purpose
 from rucket.wire.internode.link_server import MEMORY_BYTES_MAX, LinkService
@@ -237,6 +237,9 @@ def connect_cluster(
         )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
+    if directory is not None:
+        fresh = FreshIndexReader(partial(SqliteIndexReader, directory.index))
+        members.read_nodes = partial(current_nodes, fresh, settings)
     cluster = ClusterParts(settings, identity, members, watch)
     if index is not None:
         cluster.update(read_cluster(index, settings))

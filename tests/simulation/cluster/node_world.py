@@ -19,7 +19,7 @@ from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
 from rucket.cluster.placement import FragmentsPer
-from rucket.daemon.membership.cluster_nodes import follow_nodes, read_cluster
+from rucket.daemon.membership.cluster_nodes import current_nodes, follow_nodes, read_cluster
 from rucket.daemon.monitors.device_monitor import member_of, start_device_monitor
 from rucket.daemon.wiring.build import build_watermark_reader
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
@@ -288,8 +288,9 @@ class NodeWorld(World):
         if process not in self._members:
             ways = self._ways[process] = Ways(self, process)
             members = Members(self.name, lambda node: ways.to(node.name), clock=self.machine.clock)
-            known = read_cluster(self.machine.index_file.open(process), self.config.cluster)
-            _update(members, known)
+            index = self.machine.index_file.open(process)
+            members.read_nodes = partial(current_nodes, index, self.config.cluster)
+            _update(members, read_cluster(index, self.config.cluster))
             self._members[process] = members
         return self._members[process]
 

@@ -55,6 +55,11 @@ def test_a_dead_node_keeps_its_slots_in_a_cluster_of_three_nodes():
 
 
 @pytest.mark.slow
+def test_a_node_that_has_just_caught_up_does_not_take_a_blob_on_new_nodes_for_corrupt():
+    run_seed(565587297)
+
+
+@pytest.mark.slow
 def test_a_new_node_starts_once_its_full_device_has_space():
     run_seed(565587284)
 

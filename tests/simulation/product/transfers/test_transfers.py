@@ -19,6 +19,7 @@ from rucket.model.errors import (
     OverloadedError,
 )
 from rucket.model.messages.link_messages import CALL_COST_BYTES
+from rucket.model.records import ClusterNode
 from rucket.ports.blob_streams import BlobRange
 from rucket.service.data.blob_span import BlobSpan
 from rucket.service.data.streamed_spans import StreamedSpans
@@ -150,6 +151,19 @@ def test_an_outage_that_ends_before_the_client_needs_the_data_is_harmless(world,
     world.run(read_with_an_outage())
 
     assert data == b"".join(contents)
+
+
+def test_fragments_on_nodes_that_only_the_index_knows_are_unavailable(world):
+    whole, data = store(world)
+    nodes = [ClusterNode(name, name) for name in world.nodes]
+    world.members.read_nodes = lambda: nodes
+    world.members.update(nodes[:3])
+
+    with pytest.raises(DeviceUnavailableError, match="n3, n4, n5"):
+        world.run(world.read(whole))
+
+    world.members.update(nodes)
+    assert world.run(world.read(whole)) == data
 
 
 def read_in_a_thread(world, whole):

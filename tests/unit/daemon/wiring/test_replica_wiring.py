@@ -16,6 +16,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.pacing.throttle import Throttle
+from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import ClusterNode, NodeState
 from rucket.model.watermark import Watermark
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -69,6 +70,21 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
     index.close()
     await service.stop(1.0)
     tasks.close()
+
+
+async def test_a_failed_read_is_compared_with_the_current_nodes(tmp_path):
+    peers = tuple(f"{name}={HOST}:{port}" for name, port in zip("abc", free_pairs(3), strict=True))
+    settings = prepared_node(tmp_path, "a", peers)
+    directory = settings.storage.directory
+
+    with (
+        closing(SqliteIndexReader(directory.index)) as index,
+        closing(connect_cluster(settings.cluster, index, directory)) as cluster,
+    ):
+        members = cluster.members
+        members.require_all_tried(members.peers, FileNotFoundError())
+        with pytest.raises(DeviceUnavailableError, match="cluster: c"):
+            members.require_all_tried(members.peers[:1], FileNotFoundError())
 
 
 @pytest.mark.parametrize("is_needed", [False, True])

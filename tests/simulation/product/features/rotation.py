@@ -14,6 +14,7 @@ from tests.simulator.errors import SimulationError
 
 _USERS = "/_admin/v1/users"
 _NAME = "application"
+_KEYS = f"{_USERS}/{_NAME}/access-keys"
 _DELIVERY_S = 4.0
 """The changes of one rotation may arrive in several messages, and a node's index may be behind."""
 
@@ -56,15 +57,23 @@ class RotatingApplication:
 
     async def rotate(self):
         """Replaces the newest key. Returns whether the old key was deleted."""
-        home, path = self._home, f"{_USERS}/{_NAME}/access-keys"
+        return await self.add_key() and await self.delete_previous_key()
+
+    async def add_key(self):
+        """Creates a key, and returns whether it works in the home region."""
+        home = self._home
         if home is None or home.is_destroyed or not home.accepts_clients:
             return False
         key, document = self._new_key()
-        await home.send("POST", path, json.dumps(document))
+        await home.send("POST", _KEYS, json.dumps(document))
         if not await self._accepts(home, key):
             return False
         self._keys.append(key)
-        response = await home.send("DELETE", f"{path}/{self._keys[-2].access_key_id}")
+        return True
+
+    async def delete_previous_key(self):
+        """Deletes the second newest key, and returns whether the request has succeeded."""
+        response = await self._home.send("DELETE", f"{_KEYS}/{self._keys[-2].access_key_id}")
         return response is not None and response.status < 300
 
     async def probe(self, region):

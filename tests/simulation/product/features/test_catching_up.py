@@ -7,6 +7,7 @@ import math
 
 import pytest
 
+from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.regions.serving import Reason
 from tests.simulation.product.features import liveness, old_state, procedures, timed_faults
 from tests.simulation.product.features.final_state import until_converged
@@ -297,3 +298,31 @@ def test_a_restored_sender_notices_that_its_peer_has_fallen_back_to_its_earlier_
         await deployment.until(lambda: states["stream is filling"] > sync_count, "a full sync", 15)
 
     run((1, 1), course)
+
+
+def test_a_refill_during_which_a_peer_is_lost_allows_no_access_until_it_is_repeated():
+    """Seed 565587317 met this known limit."""
+
+    async def course(deployment, workload):
+        home, emptied, lost = deployment.regions.values()
+        access, user = workload.access, workload.access.users[0]
+        for number in range(5):
+            await workload.put(home, f"/{PLAIN}/key-{number}", 20_000)
+        await until_converged(deployment)
+        await workload.delete(lost, f"/{PLAIN}/key-0")
+        await until_converged(deployment)
+
+        deployment.ways.uplink_bytes_per_s |= {home.name: 15_000, lost.name: 15_000}
+        empty = await refill(deployment, emptied)
+        await deployment.sleep(3.0)
+        assert pending_grants(empty.contents.snapshot)
+        await procedures.lose_region(deployment, lost)
+        await first_response(deployment, empty)
+        assert not await deployment.holds_within(lambda: access.probe(empty, user), 15.0)
+        assert await access.probe(home, user)
+
+        again = await refill(deployment, empty)
+        await first_response(deployment, again)
+        assert await access.probe(again, user)
+
+    run((1, 1, 1), course, Feature.IAM)

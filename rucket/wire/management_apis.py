@@ -149,4 +149,4 @@ def _named_by(exchange: Exchange, document: bytes) -> NamedRequest | None:
             selection = json_decoder(Revocation).decode(document)
             values = selection.access_key_id, selection.user, selection.role_arn
             names = [each.lower().rpartition("/")[2] for each in values if each]
-    return NamedRequest("/".join(segments[::2]), "", frozenset(names))
+    return NamedRequest("/".join(segments[::2]), "", tuple(names))

@@ -321,7 +321,7 @@ KINDS_OF_NOTES = (
     _plain_kind(
         UNCONFIRMED[note_name("eu", "key/K") + ID],
         UnconfirmedChange(
-            "key/K", access_keys=("K",), deletion=NamedRequest("Delete", "1", frozenset({"k"}))
+            "key/K", access_keys=("K",), deletion=NamedRequest("Delete", "1", ("k",))
         ),
     ),
     _plain_kind(RECEIPT[ID], HLC >> 16),

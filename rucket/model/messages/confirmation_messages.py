@@ -5,6 +5,8 @@ An *item* is a bucket, an identity or a key (`rucket.service.geo.progress.new_it
 
 from __future__ import annotations
 
+import msgspec
+
 from rucket.model.entities import EntityKey  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import Record
 
@@ -14,17 +16,21 @@ class NamedRequest(Record, frozen=True):
 
     Attributes:
         account_id: The account of the requester. Empty for the admin API, which spans all accounts.
-        names: The values of the parameters, in lower case.
+        names: The values of the parameters, in lower case. They are sorted, so that every process
+            encodes a request alike.
     """
 
     action: str
     account_id: str
-    names: frozenset[str]
+    names: tuple[str, ...]
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "names", tuple(sorted(set(self.names))))
 
     def overlaps(self, other: NamedRequest) -> bool:
         """Returns whether two requests may concern the same thing, such as a user and its key."""
         accounts = {self.account_id, other.account_id} - {""}
-        shared = self.names & other.names
+        shared = tuple(sorted({*self.names} & {*other.names}))
         return len(accounts) <= 1 and bool(shared) and shared in (self.names, other.names)
 
 

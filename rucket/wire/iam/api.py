@@ -158,7 +158,7 @@ def named_by(
     action = operation_of(form)
     if action not in IAM_OPERATIONS or action.startswith(("Get", "List", "Simulate")):
         return None, None
-    names = frozenset(form[name].lower() for name in form if name not in _COMMON_PARAMETERS)
+    names = tuple(form[name].lower() for name in form if name not in _COMMON_PARAMETERS)
     is_deletion = action.startswith(("Delete", "Detach", "Remove"))
     named = NamedRequest(action, request.requester.account_id, names)
     return named, _success(request, action, {}) if is_deletion else None

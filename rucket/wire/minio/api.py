@@ -175,7 +175,7 @@ def _refusal(exchange: Exchange, error: MinioError) -> S3Response:
 def _named_by(exchange: Exchange, request: S3Request) -> NamedRequest | None:
     if exchange.method == "GET":
         return None
-    names = frozenset(value.lower() for _, value in request.query.pairs)
+    names = tuple(value.lower() for _, value in request.query.pairs)
     return NamedRequest(exchange.scope["path"], request.requester.account_id, names)
 
 

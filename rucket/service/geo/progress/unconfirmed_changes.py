@@ -91,7 +91,7 @@ def has_receipt(snapshot: Snapshot, deletion: NamedRequest, now_ms: int) -> bool
 
 
 def _receipt(deletion: NamedRequest) -> Note[int, int]:
-    encoded = msgspec.msgpack.encode((deletion.action, deletion.account_id, sorted(deletion.names)))
+    encoded = msgspec.msgpack.encode((deletion.action, deletion.account_id, deletion.names))
     return RECEIPT[hashlib.blake2b(encoded, digest_size=_DIGEST_SIZE_BYTES).digest()]
 
 

@@ -168,7 +168,7 @@ class RequestConfirmation:
         if effect.kind < Kind.WITHDRAWAL:
             return
         due_ms, changes = context.clock.wall_ms() + _COMMIT_MS_MAX, {}
-        for name in (item.name for item in effect.items):
+        for name in sorted(item.name for item in effect.items):
             change = self._announced.get(name) or UnconfirmedChange(name, deletion=self._deletion)
             changes[name] = msgspec.structs.replace(
                 with_rows(change, rows), deleted_buckets=deleted_buckets, due_ms=due_ms
@@ -190,7 +190,7 @@ class RequestConfirmation:
     async def abandon(self, effect: Effect) -> None:
         """Reverts `announce` for items that another request has created first."""
         for region in self._names if self._failed else ():
-            for item in effect.created:
+            for item in sorted(effect.created):
                 await new_items.release_items(self._context, region, item)
 
     def add(self, effect: Effect, rows: Sequence[Change]) -> None:
@@ -269,7 +269,7 @@ class RequestConfirmation:
 
     def _earlier(self, region: str, *, is_missing: bool) -> Changes:
         found: Changes = {}
-        for item in self._changed | self._repeated:
+        for item in sorted(self._changed | self._repeated):
             found |= self._stored(region, item.name)
         # The absent region may still honor the name, even if a new item has taken it here.
         if (is_missing or self.is_withdrawing) and (named := self._named) is not None:

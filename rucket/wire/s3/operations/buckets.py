@@ -104,7 +104,7 @@ async def delete_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     """Removes an empty bucket."""
     assert request.bucket is not None
     owner = request.requester.account_id or "anonymous"
-    deletion = NamedRequest("DeleteBucket", owner, frozenset({request.bucket}))
+    deletion = NamedRequest("DeleteBucket", owner, (request.bucket,))
     run = partial(_delete_bucket, request, context)
     return await serve_change(context, run, deletion, S3Response(status=204))
 

@@ -20,9 +20,9 @@ from loadtests.bench.servers.postgres import find_postgres
 _NODE_COUNT_MIN = 3
 _MINUTES, _MEMORY_MINUTES = 60, 120
 _MEMORY_CACHE_PERCENT = 5
-_MEMORY_RATE_PER_S = 3
+_MEMORY_RATE_PER_S = 6
 _MEMORY_INLINE_WRITES = 2
-"""Enough commands to fill each node's table of recent results in half an hour."""
+"""Enough commands to fill each node's table of recent results in a quarter of an hour."""
 
 
 def measure(options: argparse.Namespace, folder: Path) -> Result:

@@ -21,7 +21,7 @@ jobs:
     uses: ./.github/workflows/make.yml
     with:
       command: .ci/run ${{ matrix.step }}
-      minutes: 90
+      minutes: 100
       cache: merge-${{ matrix.step }}
 
   gate:

@@ -42,7 +42,7 @@ TIMED_ALL_THE_SAME = (
 )
 """Files among those that start real servers."""
 
-LONGEST = ("tests/upgrade/test_archives.py",)
+LONGEST = ("tests/storage/test_compaction_races.py", "tests/upgrade/test_archives.py")
 """Files that start first, because they would otherwise keep one worker busy after all others."""
 
 NICENESS = 5

@@ -53,7 +53,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add("--resume", action="store_true", help="skip sections that the page has for this commit")
     add("--quick", action="store_true", help="test the setup, and write the page into --report")
     parser.add_count("--rounds", None, f"rounds of each row (default and minimum: {ROUND_COUNT})")
-    add("--seconds", type=number(0.05, 60), metavar="N", help="duration of a turn (default: 0.7)")
+    turn_help = "duration of a turn (default: 5 for disks, otherwise 0.7)"
+    add("--seconds", type=number(0.05, 60), metavar="N", help=turn_help)
     parser.add_count("--timeout", 3600, "time limit for each section, in seconds")
     parser.add_path("--page", "FILE", f"the page to update (default: {PAGE})")
     parser.set_defaults(page=PAGE, report=Path("dist/performance"))

@@ -147,3 +147,11 @@ def test_a_section_gets_only_the_programs_and_options_that_it_accepts() -> None:
         *("-m", "loadtests.bench.sdk", "--rounds=8", "--minio=/minio", "--baseline=/baseline")
     ]
     assert "--seconds=2.0" in BY_NAME["single"].arguments(programs, 8, 2.0, is_quick=False)
+
+
+def test_large_objects_get_longer_turns_unless_the_user_chooses():
+    disks = BY_NAME["disks"]
+
+    assert "--seconds=5.0" in disks.arguments({}, None, None, is_quick=False)
+    assert "--seconds=2.0" in disks.arguments({}, None, 2.0, is_quick=False)
+    assert "--seconds=0.2" in disks.arguments({}, None, None, is_quick=True)

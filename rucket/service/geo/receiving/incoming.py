@@ -52,7 +52,12 @@ from rucket.service.geo.receiving.acceptance import accept_changes
 from rucket.service.geo.receiving.known_changes import is_merged
 from rucket.service.geo.receiving.move_guard import must_keep_source
 from rucket.service.geo.receiving.outage_queries import respond_to_outage
-from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
+from rucket.service.geo.receiving.received_data import (
+    may_compress,
+    sent_sizes,
+    store_received,
+    store_streams,
+)
 from rucket.service.geo.receiving.renames import (
     LocalRename,
     find_local_rename,
@@ -574,9 +579,7 @@ class IncomingChanges:
         return msgspec.structs.replace(metadata, encryption=record)
 
     async def _find_transferred(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
-        """Returns the content that was transferred in pieces, or None if the transfer is
-        missing.
-        """
+        """Returns the content that was transferred in pieces, or None if a piece is missing."""
         if self._context.cluster is not None:
             # Another node may have received the last pieces. A stale index would omit them.
             await self._context.cluster.read_barrier()
@@ -597,6 +600,9 @@ class IncomingChanges:
         if upload is None:
             return None
         metadata = self.with_local_key(sent)
+        # A region that returns to an earlier state loses pieces that it has acknowledged.
+        if sum(each.size_bytes for each in streams) != sum(sent_sizes(metadata)):
+            return None
         if upload.template.encryption is not None:  # The pieces were encrypted on arrival.
             metadata = msgspec.structs.replace(
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)

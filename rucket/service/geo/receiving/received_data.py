@@ -59,6 +59,14 @@ async def store_received(
     return stored.content
 
 
+def sent_sizes(metadata: ObjectMetadata) -> list[int]:
+    """Returns how many bytes a region sends for each stream of a version."""
+    if metadata.encryption is None:
+        return [metadata.size_bytes]
+    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
+    return [stream_size_bytes(each.size_bytes, chunk_size_bytes) for each in streams_of(metadata)]
+
+
 async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMetadata) -> Content:
     """Stores the ciphertext of a multipart version with a blob for each stream, as readers require.
 
@@ -66,8 +74,7 @@ async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMe
         RegionRejectedError: The data does not have the size of the streams.
     """
     assert metadata.encryption is not None, "only encrypted versions have streams"
-    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
-    sizes = [stream_size_bytes(each.size_bytes, chunk_size_bytes) for each in streams_of(metadata)]
+    sizes = sent_sizes(metadata)
     if sum(sizes) != len(data):
         raise RegionRejectedError(
             f"an encrypted object arrived with {len(data)} bytes instead of {sum(sizes)}. Run "

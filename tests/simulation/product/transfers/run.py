@@ -10,6 +10,7 @@ from tests.simulation.product.transfers.one_machine import OneMachine
 from tests.simulation.product.transfers.world import TransferWorld
 
 PROFILES = ((2, 2), (3, 2), (4, 2), (8, 4))
+_FAULTS_BEGIN_S_MAX = 0.1
 
 
 def run_seed(seed, listener=None):
@@ -37,7 +38,7 @@ def _read_during_faults(world, seed, victim_count):
     healthy = [each for each in world.nodes.values() if each not in victims]
     for node in victims:
         fault = partial(random.choice(list(HOLDER_FAULTS.values())), node)
-        world.scheduler.call_later(random.random() * 0.1, fault)
+        world.scheduler.call_later(random.random() * _FAULTS_BEGIN_S_MAX, fault)
     if seed % 4 == 3:  # A CPU limit is no failure, so it may hit every node that is not frozen.
         for process in (world.process, *(each.process for each in healthy)):
             limit_cpu(process)
@@ -59,3 +60,5 @@ def _read_during_faults(world, seed, victim_count):
             assert is_correct, f"wrong bytes with seed {seed}"
 
     world.run(for_each_concurrently(world.tasks, range(3), client, 3))
+    # A fault that began after the clients had finished would never be ended.
+    world.run(world.tasks.sleep(_FAULTS_BEGIN_S_MAX))

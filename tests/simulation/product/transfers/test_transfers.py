@@ -54,6 +54,10 @@ def test_every_range_is_read_correctly_despite_faults(seeds):
         run_seed(seed)
 
 
+def test_files_are_closed_if_a_disk_starts_to_hang_after_the_last_read():
+    run_seed(486072437)
+
+
 @pytest.mark.parametrize("fault", ["dies", "freezes", "is partitioned", "has a hung disk"])
 def test_a_node_that_fails_mid_stream_delays_the_read_only_once(world, fault):
     whole, data = store(world)

@@ -11,6 +11,7 @@ from functools import partial
 
 from rucket.ports.index import Table
 from rucket.service.encryption.key_ring import MasterKey
+from rucket.service.geo.membership.absences import find_absences
 from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rules.stream_rules import stream_position
@@ -101,9 +102,15 @@ def lacks_replica(deployment, version):
     )
 
 
+def serves_alone(region):
+    """Whether the operator has declared all peers away, so that the region is its own majority."""
+    snapshot, peers = region.contents.snapshot, region.others
+    return region.is_overridden and len(find_absences(snapshot, peers)) == len(peers)
+
+
 def check_majority(deployment, region, write):
     """Checks an acknowledged write to a Global bucket. Up to three regions, one peer suffices."""
-    if region.others:
+    if region.others and not serves_alone(region):
         model, peers = deployment.model, _known_peers(deployment, region)
         objections = (
             f"no other region has received {version}"

@@ -91,6 +91,7 @@ class Region(region.Region):
         keys: every master key that the region has had, starting with the newest.
         client_count: the number of clients that are using the region right now.
         is_closed: whether the operator has directed clients to other regions.
+        is_overridden: whether the operator has run `geo serve`, which declares silent peers away.
         procedures: the tasks that end when the region is destroyed.
         lost_blobs: the IDs of the blobs that faults have destroyed.
         known_losses: the lost blobs that Rucket has been told about or has reported.
@@ -108,7 +109,7 @@ class Region(region.Region):
         self.outside.bad_keys[f"{PLAIN}/key-0"] = MessageRejectedError
         self.is_replacement = name in deployment.regions
         self.client_count = 0
-        self.is_closed = self.is_destroyed = self._is_locked = False
+        self.is_closed = self.is_overridden = self.is_destroyed = self._is_locked = False
         self.procedures = []
         self.lost_blobs, self.known_losses = set(), set()
         self._clock = SimulatedClock(scheduler, "clients")

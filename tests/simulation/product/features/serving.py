@@ -26,4 +26,5 @@ async def watch_gate(deployment, region):
             raise NeedlessClosureError(f"{region.name} reports {closure}")
         closed_s = closed_s or deployment.now_s()
         if deployment.now_s() - closed_s >= deployment.patience_s:
+            region.is_overridden = True
             await region.send("POST", "/_geo/serve", b"{}")

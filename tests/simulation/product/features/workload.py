@@ -139,6 +139,7 @@ class Workload:
     async def send(self, region, request, *arguments):
         """Sends a request, and reports it and its outcome to the model."""
         self._model.sent(request)
+        was_alone = claims.serves_alone(region)
         response = await region.send(*arguments)
         if response is None or (response.status == 200 and b"<Error>" in response.body):
             return False
@@ -155,7 +156,8 @@ class Workload:
             self.writes[request] = re.search(r"[0-9a-f]{32}(-1)?", text)[0]
             if Feature.ENCRYPTION in self._features:
                 self._note(Feature.ENCRYPTION)
-            if Feature.GLOBAL_WRITES in self._features and request.path.startswith(f"/{PLAIN}/"):
+            is_plain = request.path.startswith(f"/{PLAIN}/")
+            if Feature.GLOBAL_WRITES in self._features and is_plain and not was_alone:
                 claims.check_majority(self._deployment, region, request)
         if "x-amz-version-id" in response.headers:
             self._note(Feature.VERSIONING)

@@ -42,6 +42,7 @@ from rucket.service.data.reading import (
     ContentStream,
     Piece,
     blobs_to_read,
+    check_not_truncated,
     open_content,
     scan_content,
 )
@@ -169,6 +170,7 @@ async def copy_object(
             source, content = await context.index.look_up(find_source)
             reader.pin(read, source, [BlobId(extent.blob_id) for extent in content.extents])
             plan = plan_copy(source)
+            check_not_truncated(source, content)
             await context.index.resolve(
                 check_object_fits, context, bucket, key, condition, source.size_bytes
             )
@@ -324,6 +326,7 @@ async def copy_part(
                 lambda rows: (find_source(rows), pending_upload(rows, plan.name).template)
             )
             span = plan.select(source)
+            check_not_truncated(source, content)
             name = plan.name
             await context.index.resolve(
                 check_part_fits,

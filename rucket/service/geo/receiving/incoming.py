@@ -45,6 +45,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.membership.closing import PeerReport, check_report
+from rucket.service.geo.original_bytes import sent_sizes
 from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
@@ -52,12 +53,7 @@ from rucket.service.geo.receiving.acceptance import accept_changes
 from rucket.service.geo.receiving.known_changes import is_merged
 from rucket.service.geo.receiving.move_guard import must_keep_source
 from rucket.service.geo.receiving.outage_queries import respond_to_outage
-from rucket.service.geo.receiving.received_data import (
-    may_compress,
-    sent_sizes,
-    store_received,
-    store_streams,
-)
+from rucket.service.geo.receiving.received_data import may_compress, store_received, store_streams
 from rucket.service.geo.receiving.renames import (
     LocalRename,
     find_local_rename,

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.records import Content
+from rucket.service.geo.original_bytes import sent_sizes
 from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
 
 if TYPE_CHECKING:
@@ -57,14 +57,6 @@ async def store_received(
         compresses=compresses,
     )
     return stored.content
-
-
-def sent_sizes(metadata: ObjectMetadata) -> list[int]:
-    """Returns how many bytes a region sends for each stream of a version."""
-    if metadata.encryption is None:
-        return [metadata.size_bytes]
-    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
-    return [stream_size_bytes(each.size_bytes, chunk_size_bytes) for each in streams_of(metadata)]
 
 
 async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMetadata) -> Content:

@@ -334,7 +334,6 @@ class Restore:
             pieces = (each for each in pieces if each.compressed is None or not each.offset)
         state = await open_upload(context, UploadRequest(name, sent.metadata, layout=layout))
         received = frozenset(state.numbers)
-        missing = [each for each in enumerate(pieces, 1) if each[0] not in received]
 
         async def restore_piece(numbered: tuple[int, Piece]) -> None:
             number, piece = numbered
@@ -355,6 +354,7 @@ class Restore:
                 await store_piece(context, name, state.upload_id, number, data)
 
         try:
+            missing = [each for each in enumerate(pieces, 1) if each[0] not in received]
             await for_each_concurrently(context.tasks, missing, restore_piece, _PIECE_CONCURRENCY)
         except CorruptionError as error:
             self._record_skipped(version.as_pending(str(error)))

@@ -8,7 +8,7 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
 from rucket.model.messages.refetch_messages import DataReply
 from rucket.model.objects.encryption import hides_content
-from rucket.service.data.reading import ByteSpan, scan_content
+from rucket.service.data.reading import ByteSpan, check_not_truncated, scan_content
 from rucket.service.geo.refetch.notes import NO_BUCKET_ID
 from rucket.service.geo.refetch.stored_versions import identity_of, sealed_identity_of
 from rucket.service.suspect_blobs import report_unreadable
@@ -38,6 +38,7 @@ async def serve_data(context: ServiceContext, request: DataRead) -> DataReply:
             return DataReply(failure="the version has other data there")
         data = bytearray()
         try:
+            check_not_truncated(metadata, content)
             opener = None if is_opaque else context.encryption.opener(metadata)
             await scan_content(context.blobs, context.tasks, content, span, data.extend, opener)
         except (FileNotFoundError, CorruptionError) as error:

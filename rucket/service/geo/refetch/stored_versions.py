@@ -24,7 +24,7 @@ from rucket.model.objects.encryption import (
     stream_size_bytes,
     streams_of,
 )
-from rucket.service.data.reading import ByteSpan
+from rucket.service.data.reading import ByteSpan, check_not_truncated
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 from rucket.service.geo.original_bytes import read_plaintext
@@ -182,6 +182,7 @@ class StoredVersion:
             digests.update(self.read(piece))
 
         try:
+            check_not_truncated(self.metadata, self.content)
             if self.content.inline is not None:
                 digests.update(self._inline_bytes(self.content.inline))
             elif self.metadata.encryption is not None:

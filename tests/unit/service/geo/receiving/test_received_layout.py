@@ -5,6 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
+from rucket.model.errors import CorruptionError
 from rucket.model.messages.region_messages import Result
 from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Content, Extent
@@ -91,3 +92,19 @@ async def test_verifying_the_data_reports_an_unreadable_layout_without_the_custo
         damage = await StoredVersion(eu.context, metadata, joined).find_damage(eu.context.tasks)
 
         assert "layout" in damage.reason
+        assert _outgoing(eu).read(joined, metadata) == data
+
+
+@pytest.mark.parametrize("encrypted", [(), ("eu",)], ids=["plain", "sse"])
+async def test_a_version_without_its_short_last_piece_is_damaged_and_is_not_sent(encrypted):
+    async with regions_with_bucket(encrypted=encrypted) as (_, eu, _):
+        await eu.upload("key", DATA, b"last")
+        metadata, content = eu.row("key")
+        # The ETag of a multipart replica proves nothing.
+        metadata, truncated = replace(metadata, etag="0-9"), Content(extents=content.extents[:-1])
+
+        damage = await StoredVersion(eu.context, metadata, truncated).find_damage(eu.context.tasks)
+
+        assert "extent list" in damage.reason
+        with pytest.raises(CorruptionError):
+            _outgoing(eu).read(truncated, metadata)

@@ -32,12 +32,12 @@ async def node():
         yield node
 
 
-async def _store(region, data):
+async def _store(region, data, lost_bytes=0):
     context = region.context
     record, sealer = context.encryption.new_object(context.random)
     payload = TestPayload(context.tasks, data, piece_size_bytes=1 << 20)
     content = (await ingest(context, payload, "STANDARD", sealer=sealer, compresses=True)).content
-    await region.put("key", content, encryption=record, size_bytes=len(data))
+    await region.put("key", content, encryption=record, size_bytes=len(data) + lost_bytes)
     assert content.is_compressed
 
 
@@ -89,6 +89,17 @@ async def test_a_damaged_compressed_version_is_left_out(node):
     async with regions_with_bucket(("eu",), ("eu",)) as (_, eu):
         await _store(eu, SMALL)
         eu.blobs.open = fail
+
+        report = await _restore(eu, node)
+
+        assert (report.version_count, report.left_out_count, node.blobs.blobs) == (0, 1, {})
+
+
+@pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
+@pytest.mark.parametrize("encrypted", [(), ("eu",)], ids=["plain", "sse"])
+async def test_a_truncated_version_is_left_out(node, encrypted, data):
+    async with regions_with_bucket(("eu",), encrypted) as (_, eu):
+        await _store(eu, data, lost_bytes=1 << 16)
 
         report = await _restore(eu, node)
 

@@ -28,3 +28,15 @@ async def watch_gate(deployment, region):
         if deployment.now_s() - closed_s >= deployment.patience_s:
             region.is_overridden = True
             await region.send("POST", "/_geo/serve", b"{}")
+
+
+def cut_off(deployment, region):
+    for name in region.others:
+        deployment.ways.cut |= {(name, region.name), (region.name, name)}
+
+
+async def first_response(deployment, region, target="/", **arguments):
+    """Returns the first response that is not a 503."""
+    while (response := await region.send("GET", target, **arguments)) is None:
+        await deployment.sleep(0.02)
+    return response

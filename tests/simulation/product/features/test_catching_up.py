@@ -13,6 +13,7 @@ from tests.simulation.product.features import liveness, old_state, procedures, t
 from tests.simulation.product.features.final_state import until_converged
 from tests.simulation.product.features.plan import PLAIN, Feature, Plan
 from tests.simulation.product.features.run import run_seed
+from tests.simulation.product.features.serving import cut_off, first_response
 
 _CLUSTER = pytest.param((1, 3), marks=pytest.mark.slow, id="cluster")
 
@@ -23,18 +24,6 @@ def run(node_counts, course, *features):
         await course(deployment, workload)
 
     run_seed(0, Plan(node_counts, frozenset(features)), without_override)
-
-
-def cut_off(deployment, region):
-    for name in region.others:
-        deployment.ways.cut |= {(name, region.name), (region.name, name)}
-
-
-async def first_response(deployment, region, target="/", **arguments):
-    """Returns the first response that is not a 503."""
-    while (response := await region.send("GET", target, **arguments)) is None:
-        await deployment.sleep(0.02)
-    return response
 
 
 async def stays_closed(deployment, region, duration_s=15.0):

@@ -8,7 +8,7 @@ from tests.simulation.product.features import claims, old_state
 from tests.simulation.product.features.final_state import until_converged
 from tests.simulation.product.features.plan import PLAIN, Feature, Plan
 from tests.simulation.product.features.run import run_seed
-from tests.simulation.product.features.test_catching_up import cut_off, first_response
+from tests.simulation.product.features.serving import cut_off, first_response
 
 PLAN = Plan((1, 1), frozenset({Feature.GLOBAL_WRITES}))
 

@@ -23,6 +23,7 @@ from rucket.model.errors import (
     S3Error,
 )
 from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.records import REPLICA, ReplicationStatus
 from rucket.policy.access_control_list import stored_acl
 from rucket.policy.requester import Requester
@@ -130,6 +131,7 @@ class LocalTarget:
         origin: ReplicationStatus,
     ) -> VersionName | None:
         context, (metadata, content) = self._context, found
+        check_not_truncated(metadata, content)
         is_translated = rule.destination.access_control_translation is not None
         if object_ownership(source.bucket) == OWNER_ENFORCED:
             metadata = msgspec.structs.replace(metadata, owner_id=source.bucket.owner_id, acl=None)

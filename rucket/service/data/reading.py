@@ -34,7 +34,7 @@ from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from rucket.model.records import Content, ObjectMetadata
+    from rucket.model.records import Content
     from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import BlobReader, Blobs
     from rucket.ports.tasks import Tasks
@@ -80,15 +80,6 @@ class ContentOpener(Protocol):
         extents.
         """
         ...
-
-
-def check_not_truncated(metadata: ObjectMetadata, content: Content) -> None:
-    """Raises CorruptionError if a version has too little data, so that no range can be trusted."""
-    extents = content.extents
-    size_bytes = extent_offsets(extents)[-1] if extents else len(content.inline or b"")
-    if size_bytes < metadata.size_bytes:
-        detail = f"it covers only {size_bytes} of {metadata.size_bytes} bytes"
-        raise CorruptionError("an object's extent list", detail)
 
 
 def blob_spans(content: Content, span: ByteSpan) -> list[BlobSpan]:

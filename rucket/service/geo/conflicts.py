@@ -13,6 +13,7 @@ import msgspec
 from rucket.model.errors import InvalidArgument, InvalidBucketState, NoSuchVersion
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.progress.kept_data import is_obsolete
@@ -162,6 +163,7 @@ async def restore_conflict(
     bucket, conflict, (metadata, content) = await context.index.look_up(
         lambda snapshot: find_losing_version(snapshot, bucket_name, key, name)
     )
+    check_not_truncated(metadata, content)
     command = PutObject(
         new_commit_id(context),
         bucket.bucket_id,

@@ -11,14 +11,9 @@ from contextlib import closing
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import CorruptionError
-from rucket.model.objects.encryption import (
-    TAG_SIZE_BYTES,
-    decode_encryption_record,
-    stream_size_bytes,
-    streams_of,
-)
+from rucket.model.objects.content_sizes import check_not_truncated
+from rucket.model.objects.encryption import TAG_SIZE_BYTES, decode_encryption_record
 from rucket.service.data.compressed_extents import CompressedData
-from rucket.service.data.reading import check_not_truncated
 from rucket.service.encryption.chunks import encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 
@@ -78,25 +73,6 @@ def read_plaintext(
         return reader.read(offset, size_bytes)
 
 
-def sent_sizes(metadata: ObjectMetadata) -> list[int]:
-    """Returns how many bytes a region sends for each stream of a version."""
-    if metadata.encryption is None:
-        return [metadata.size_bytes]
-    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
-    return [stream_size_bytes(each.size_bytes, chunk_size_bytes) for each in streams_of(metadata)]
-
-
-def _is_whole_ciphertext(metadata: ObjectMetadata, content: Content) -> bool:
-    """Returns whether the stored bytes can be sent, however they are divided into extents."""
-    if not content.extents:
-        return True
-    return (
-        not content.is_compressed
-        and content.original_size_bytes == sum(sent_sizes(metadata))
-        and sum(each.size_bytes for each in streams_of(metadata)) == metadata.size_bytes
-    )
-
-
 def locate_extents(
     content: Content, metadata: ObjectMetadata | None
 ) -> Iterator[tuple[Extent, CompressedExtent | None]]:
@@ -108,7 +84,7 @@ def locate_extents(
     if metadata is not None:
         check_not_truncated(metadata, content)
     record = None if metadata is None else metadata.encryption
-    if metadata is None or record is None or _is_whole_ciphertext(metadata, content):
+    if metadata is None or record is None or not content.is_compressed:
         for extent in content.extents:
             yield extent, None if extent.compression is None else CompressedExtent(extent)
         return

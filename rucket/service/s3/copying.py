@@ -34,6 +34,7 @@ import msgspec
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.objects.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.records import Checksum, Content, CopiedVersion, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
@@ -42,7 +43,6 @@ from rucket.service.data.reading import (
     ContentStream,
     Piece,
     blobs_to_read,
-    check_not_truncated,
     open_content,
     scan_content,
 )

@@ -25,17 +25,12 @@ from rucket.model.errors import (
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers import imported_ids
 from rucket.model.identifiers.version_ids import format_version_id, version_id_of
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.data.open_readers import LongRead
-from rucket.service.data.reading import (
-    ByteSpan,
-    ContentStream,
-    Piece,
-    check_not_truncated,
-    open_content,
-)
+from rucket.service.data.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.compressing import wants_compression
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
 from rucket.service.s3.kept_keys import keep_distinct
@@ -339,7 +334,8 @@ async def _open_object(
             await encryption.load_key(metadata.encryption, context.tasks)
             opener = encryption.opener(metadata)
         try:
-            check_not_truncated(metadata, content)
+            if opener is None:  # An opener checks the extents itself.
+                check_not_truncated(metadata, content)
             body = await open_content(
                 context.blobs,
                 context.tasks,

@@ -12,7 +12,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.errors import InvalidBucketState, NoSuchVersion, PreconditionFailed, S3Error
+from rucket.model.errors import (
+    CorruptionError,
+    InternalError,
+    InvalidBucketState,
+    NoSuchVersion,
+    PreconditionFailed,
+    S3Error,
+)
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.index_prefetch import look_up_rows
 from rucket.service.s3.buckets import existing_bucket
@@ -100,6 +107,9 @@ class PrefixRestore:
                 results[history.key] = KeyResult(history, KeyAction.CONFLICT)
             except S3Error as error:
                 results[history.key] = KeyResult(history, KeyAction.FAILED, error)
+            except CorruptionError:
+                damage = InternalError("The earlier version is damaged. Restore another version.")
+                results[history.key] = KeyResult(history, KeyAction.FAILED, damage)
 
         changes = KeyAction.REVERTED, KeyAction.UNDELETED, KeyAction.DELETED
         due = [result.history for result in results.values() if result.effect in changes]

@@ -16,6 +16,7 @@ from rucket.model.errors import (
     NoSuchKey,
     PreconditionFailed,
 )
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.records import ReplicationStatus
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.s3.new_objects import ObjectDescription, new_metadata
@@ -85,6 +86,7 @@ async def commit_rewrite(
     Raises:
         PreconditionFailed: The current version changed after `plan` had seen it.
         InvalidBucketState: The new version would permanently replace another version.
+        CorruptionError: The source is truncated.
     """
     with context.readers.begin():
         for _ in range(ATTEMPTS_MAX):
@@ -104,6 +106,7 @@ def _command(
     context: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
 ) -> PutObject:
     bucket, source, content, moved_from, copied_from = planned
+    check_not_truncated(source, content)
     is_suspended = bucket.versioning == VERSIONING_SUSPENDED
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):
         raise InvalidBucketState(

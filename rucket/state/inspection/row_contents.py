@@ -14,7 +14,7 @@ import msgspec
 
 from rucket.model.entities import Entity
 from rucket.model.errors import CorruptionError, CorruptRowError, UnknownFormatError
-from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
+from rucket.model.objects.content_sizes import content_sizes
 from rucket.model.records import (
     NULL_VERSION,
     AccessKey,
@@ -457,12 +457,7 @@ def _content_size_bytes(metadata: ObjectMetadata | Part) -> int | None:
     """
     if isinstance(metadata, Part):
         return None if metadata.stream_id else metadata.size_bytes
-    if metadata.encryption is None:
-        return metadata.size_bytes
-    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
-    return sum(
-        stream_size_bytes(stream.size_bytes, chunk_size_bytes) for stream in streams_of(metadata)
-    )
+    return sum(content_sizes(metadata))
 
 
 def _statistics_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:

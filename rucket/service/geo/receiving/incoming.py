@@ -36,6 +36,7 @@ from rucket.model.messages.region_messages import (
     SentVersion,
 )
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.content_sizes import content_sizes
 from rucket.model.objects.encryption import SSE_S3, decode_encryption_record, streams_of
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.model.setting_requests import DependencyQuery
@@ -45,7 +46,6 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.data.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.membership.closing import PeerReport, check_report
-from rucket.service.geo.original_bytes import sent_sizes
 from rucket.service.geo.permissions.dependencies import report_dependency, store_requests
 from rucket.service.geo.permissions.early_changes import receive_early_changes
 from rucket.service.geo.permissions.grant_order import record_relayed_grants
@@ -597,9 +597,11 @@ class IncomingChanges:
             return None
         metadata = self.with_local_key(sent)
         # A region that returns to an earlier state loses pieces that it has acknowledged.
-        if sum(each.size_bytes for each in streams) != sum(sent_sizes(metadata)):
+        if sum(each.size_bytes for each in streams) != sum(content_sizes(metadata)):
             return None
         if upload.template.encryption is not None:  # The pieces were encrypted on arrival.
+            if not streams:
+                return None
             metadata = msgspec.structs.replace(
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)
             )

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.objects.content_sizes import content_sizes
 from rucket.model.records import Content
-from rucket.service.geo.original_bytes import sent_sizes
 from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMe
         RegionRejectedError: The data does not have the size of the streams.
     """
     assert metadata.encryption is not None, "only encrypted versions have streams"
-    sizes = sent_sizes(metadata)
+    sizes = content_sizes(metadata)
     if sum(sizes) != len(data):
         raise RegionRejectedError(
             f"an encrypted object arrived with {len(data)} bytes instead of {sum(sizes)}. Run "

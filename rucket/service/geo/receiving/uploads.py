@@ -82,6 +82,9 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
             "the receiving region has not joined the other regions. Run `rucket geo join` in "
             "that region"
         )
+    if is_sealed and not request.metadata.size_bytes:
+        # The sender has no piece, but even an empty body needs an encrypted chunk.
+        await store_piece(context, name, upload_id, 1, b"")
     return UploadState(upload_id, (), piece_bytes)
 
 

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
 from rucket.model.messages.refetch_messages import DataReply
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.objects.encryption import hides_content
-from rucket.service.data.reading import ByteSpan, check_not_truncated, scan_content
+from rucket.service.data.reading import ByteSpan, scan_content
 from rucket.service.geo.refetch.notes import NO_BUCKET_ID
 from rucket.service.geo.refetch.stored_versions import identity_of, sealed_identity_of
 from rucket.service.suspect_blobs import report_unreadable

@@ -17,6 +17,7 @@ import msgspec
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.messages.refetch_messages import READ_SIZE_BYTES_MAX
 from rucket.model.names import BlobId
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.objects.encryption import (
     TAG_SIZE_BYTES,
     decode_encryption_record,
@@ -24,7 +25,7 @@ from rucket.model.objects.encryption import (
     stream_size_bytes,
     streams_of,
 )
-from rucket.service.data.reading import ByteSpan, check_not_truncated
+from rucket.service.data.reading import ByteSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer, encrypted_data, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 from rucket.service.geo.original_bytes import read_plaintext

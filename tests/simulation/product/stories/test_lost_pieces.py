@@ -92,6 +92,7 @@ def test_no_range_of_a_truncated_replica_is_read_or_copied(run, monkeypatch):
         for request, headers in (
             ("GET /one/key", {"range": "bytes=0-9"}),
             ("PUT /one/copy", source),
+            ("POST /one/copy?x-rucket-clone=", source),
             (f"PUT /one/copy?partNumber=1&uploadId={upload}", source | part),
         ):
             assert status_of(await regions.send("us", request, headers=headers)) >= 500, request
@@ -116,5 +117,20 @@ def test_a_truncated_replica_is_not_sent_on_and_holds_up_no_other_object(run, mo
         regions.streams.cut.clear()
         assert await _arrives(regions, "ap", "/one/key")
         assert (await regions.do("ap", "GET /one/key")).body == BODY.encode()
+
+    run(story)
+
+
+def test_an_empty_upload_that_the_home_decides_is_readable_in_every_region(run):
+    """Such an upload has no piece to send."""
+
+    async def story(regions):
+        await regions.do("us", "PUT /one")
+        await regions.converge()
+        request, parts = await regions.begin_upload("eu", "/one/key", "")
+        await regions.do("eu", request, parts, {"if-none-match": "*"})
+        for name in NAMES:
+            assert await _arrives(regions, name, "/one/key")
+            assert (await regions.do(name, "GET /one/key")).body == b""
 
     run(story)

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from rucket.model.errors import CorruptionError
 from rucket.model.messages.region_messages import Result
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Content, Extent
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey
@@ -108,3 +109,5 @@ async def test_a_version_without_its_short_last_piece_is_damaged_and_is_not_sent
         assert "extent list" in damage.reason
         with pytest.raises(CorruptionError):
             _outgoing(eu).read(truncated, metadata)
+        with pytest.raises(CorruptionError):
+            check_not_truncated(metadata, truncated)

@@ -5,8 +5,9 @@ from contextlib import suppress
 import pytest
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.records import VersionName
-from rucket.service.s3 import key_history
+from rucket.model.objects.content_sizes import check_not_truncated
+from rucket.model.records import Content, VersionName
+from rucket.service.s3 import key_history, rewriting
 from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.service.s3.prefix_scan import Cursor
 from rucket.wire.http.timestamps import format_exact_iso8601
@@ -291,3 +292,21 @@ def test_a_prefix_without_versions_gets_a_warning(store):
     (warning,) = _run(store.root, "GET", time=_now(store), prefix="typo/")[1]["warnings"]
 
     assert "Check the spelling" in warning
+
+
+def test_a_truncated_version_fails_only_its_own_key(store, monkeypatch):
+    put(store, "a", b"truncated")
+    put(store, "b", b"old")
+    time = _now(store)
+    put(store, "a", b"new")
+    put(store, "b", b"new")
+
+    def check(metadata, content):
+        check_not_truncated(metadata, Content() if metadata.size_bytes == 9 else content)
+
+    monkeypatch.setattr(rewriting, "check_not_truncated", check)
+    _, preview = _run(store.root, "GET", time=time)
+    _, result = _run(store.root, "POST", time=time, token=preview["restore_token"])
+
+    assert result["failures"] == {"a": "InternalError"}
+    assert (contents(store)["a"], contents(store)["b"]) == (b"new", b"old")

@@ -32,6 +32,7 @@ from rucket.service.geo.permissions.grant_order import (
     delivery_report,
     forget_removed_regions,
     grants_waiting_for,
+    late_losses,
     may_lack_removals,
 )
 from rucket.service.geo.progress.stream_notes import (
@@ -94,7 +95,7 @@ class RestrictionLane:
         self._ports = ports
         self.removals: RemovalsAhead | None = None
         self._gap: Gap = None
-        self._is_backfilling = False
+        self._is_backfilling = self._has_late_losses = False
         self._removal_hlc = 0
         self._missed_acl_hlc = self._stored_acl_hlc = 0  # See `MISSED_ACLS`.
         self._now_s = ports.gateway.clock.monotonic_s
@@ -159,8 +160,10 @@ class RestrictionLane:
         Raises:
             OperatingError: The local region cannot be read or written at the moment.
         """
-        if self._outbox is None:
+        if self._outbox is None or self._has_late_losses:
             await forget_removed_regions(self._ports.gateway)
+            self._has_late_losses = False
+        if self._outbox is None:
             self._outbox = self._ports.gateway.index.read(self._load)
         if (outbox := self._outbox) is None:
             return StepResult(_POLL_S)
@@ -253,6 +256,8 @@ class RestrictionLane:
             self._epoch_hlc = authorization_epoch(snapshot)
             if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
                 self._holds = grants_waiting_for(snapshot, self._ports.other.name)
+                peers = self._ports.gateway.settings.other_regions
+                self._has_late_losses = bool(late_losses(snapshot, peers))
                 self._listed_at_s = self._now_s()
         if self._gap is not None and self._gap != self._rescanned:
             # The other region may have lost what the lane has sent.

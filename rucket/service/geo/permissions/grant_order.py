@@ -20,6 +20,7 @@ from rucket.service.geo.permissions.restored_region import NO_PROGRESS, awaits_b
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
     FULL_SYNC,
+    OUTDATED,
     STREAM_PREFIX,
     SUPERSEDED,
     outdated_note,
@@ -42,6 +43,8 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from rucket.model.messages.region_messages import Batch
     from rucket.model.records import BucketState, StreamPosition
     from rucket.ports.index import Snapshot
@@ -249,6 +252,23 @@ def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
     return list(holds)
 
 
+def late_losses(snapshot: Snapshot, peers: Collection[str]) -> list[StreamNote]:
+    """Builds the notes that mark grants as lost which arrived after their region's removal.
+
+    Like the holds, the result covers only the oldest grants.
+    """
+    reported = reported_progress(snapshot)
+    return [
+        relay(change.hlc, name).update(RelayedGrant(change.hlc, is_lost=True))
+        for grant in pending_grants(snapshot, HOLDS_PER_JOB_MAX).values()
+        for change in grant.awaited
+        if change.dependencies and not change.is_lost
+        for name in regions_behind(change, grant.bucket, reported, snapshot)
+        # A region that is being added may not be in the settings of this node yet.
+        if name not in peers and OUTDATED.exists(snapshot, STREAM_PREFIX + name)
+    ]
+
+
 async def forget_removed_regions(context: ServiceContext) -> None:
     """Marks the grants as lost that wait for a region which `geo.regions` no longer lists.
 
@@ -262,6 +282,7 @@ async def forget_removed_regions(context: ServiceContext) -> None:
         for (hlc, name), each in context.index.read(relayed_grants).items()
         if name not in settings.other_regions and not each.is_lost
     ]
+    notes += context.index.read(lambda snapshot: late_losses(snapshot, settings.other_regions))
     await _store_relays(context, notes)
     for name, progress in context.index.read(reported_progress).items():
         if name not in settings.other_regions:

@@ -7,9 +7,11 @@ import math
 
 import pytest
 
+from rucket.service.geo.permissions.grant_order import lost_grant_holds
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.regions.serving import Reason
 from tests.simulation.product.features import liveness, old_state, procedures, timed_faults
+from tests.simulation.product.features.access import Revocation
 from tests.simulation.product.features.final_state import until_converged
 from tests.simulation.product.features.plan import PLAIN, Feature, Plan
 from tests.simulation.product.features.run import run_seed
@@ -313,5 +315,33 @@ def test_a_refill_during_which_a_peer_is_lost_allows_no_access_until_it_is_repea
         again = await refill(deployment, empty)
         await first_response(deployment, again)
         assert await access.probe(again, user)
+
+    run((1, 1, 1), course, Feature.IAM)
+
+
+def test_a_grant_that_arrives_after_the_removal_of_its_awaited_region_is_reported_as_lost():
+    """With seed 683792891, such a grant waited forever, and nothing said why."""
+
+    async def course(deployment, workload):
+        home, old, removed = deployment.regions.values()
+        access = workload.access
+        await workload.put(removed, f"/{PLAIN}/key", 100)
+        await until_converged(deployment)
+        await deployment.sleep(2.0)
+        snapshot = await old_state.take_snapshot(deployment, old)
+        await workload.delete(removed, f"/{PLAIN}/key")
+        await access._create_user(home, Revocation.DELETE_KEY)
+        await procedures.remove_region(deployment, removed)
+
+        returned = await old_state.replace_region(deployment, old, snapshot)
+
+        def holds():
+            return lost_grant_holds(returned.contents.snapshot)
+
+        await deployment.until(holds, "the hold changes-lost", 30)
+        await liveness.until_equal(deployment, returned)
+        await first_response(deployment, returned)
+        assert await access.probe(returned, access.users[-1]) is False
+        assert await access.probe(home, access.users[-1])
 
     run((1, 1, 1), course, Feature.IAM)

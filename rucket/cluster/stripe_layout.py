@@ -101,7 +101,9 @@ class StripeLayoutCheck:
         unconfirmed = [
             each for each in holders_of(members.map, other_id) if each in old.unreachable
         ]
-        return new.spare_count >= min(old.spare_count + len(unconfirmed), target)
+        # The census omits a fragment that shares its disk with another, so a tie may be a loss.
+        margin = int(slot_count_of(other_id) > 1)
+        return new.spare_count >= min(old.spare_count + len(unconfirmed) + margin, target)
 
     def _survives_as_many_nodes(self, new: Census, old: Census) -> bool:
         """Returns whether a copy survives a node, and as many nodes as the repaired old blob."""

@@ -64,6 +64,10 @@ def test_a_new_node_starts_once_its_full_device_has_space():
     run_seed(565587284)
 
 
+def test_an_incomplete_copy_does_not_replace_a_blob_that_has_two_fragments_on_a_disk() -> None:
+    run_seed(509231876)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """A failure can therefore be replayed."""
     assert run_seed(1) == run_seed(1)

@@ -12,6 +12,7 @@ from rucket.model.access_effect import AccessEffect
 from rucket.model.buckets import configurations as documents
 from rucket.model.buckets.suspensions import is_suspended
 from rucket.model.entities import Entity
+from rucket.policy.access_control_list import stored_acl
 from rucket.service.geo.progress.new_items import bucket_item, identity_item, key_item
 from rucket.state import commands
 from rucket.state.access.access_effects import ENTITY_EFFECTS, revokes
@@ -175,6 +176,9 @@ def _kind_of_bucket_setting(
         return Kind.CHANGE
     if isinstance(command, commands.PutBucketVersioning):
         is_same = bucket.versioning == command.versioning
+    elif setting.name == documents.ACL:  # A bucket without an ACL has the private one.
+        stored, owner_id = bucket.configurations.get(setting.name), bucket.owner_id
+        is_same = stored_acl(stored, owner_id) == stored_acl(command.document, owner_id)
     else:
         is_same = bucket.configurations.get(setting.name) == command.document
     if is_same and not is_suspended(bucket, setting.name) and not _is_disputed(snapshot, setting):

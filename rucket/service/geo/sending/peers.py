@@ -238,6 +238,8 @@ class Peer:
                     if isinstance(error.__cause__, TimeoutError):
                         await self.messages.sleep(_PROBE_PAUSE_S)
                         continue
+                else:
+                    self.failures_s = None  # The next failure begins another outage.
                 return
         finally:
             self.is_unresponsive = False

@@ -60,5 +60,17 @@ def test_moving_a_home_back_after_a_declaration_is_no_repetition():
     run_seed(20751)
 
 
+def test_repeating_the_default_acl_succeeds_in_an_outage():
+    run_seed(807872925)
+
+
+def test_a_declaration_may_have_moved_a_home_to_where_a_client_puts_it():
+    run_seed(807872928)
+
+
+def test_a_restart_soon_after_an_outage_fails_no_request():
+    run_seed(807873060)
+
+
 def test_the_same_seed_sends_the_same_requests():
     assert run_seed(4) == run_seed(4)

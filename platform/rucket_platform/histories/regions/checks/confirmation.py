@@ -10,7 +10,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import SETTING_CHANGES, Effect, Kind
+from rucket_platform.histories.regions.calls import PLACEMENT, SETTING_CHANGES, Effect, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,11 +35,21 @@ def check(evidence: Evidence) -> Iterator[Breach]:
 
 def _check_success(evidence: Evidence, call: Call) -> Iterator[Breach]:
     order, setting = evidence.order, evidence.settings.get((call.subject, call.item))
+    if _may_repeat_move(evidence, call):
+        return
     for region in _cut_off(evidence, call, call):
         if setting is not None and order.has_arrived(call, region, call.ended_s):
             shown = setting.shown_without(call, region)
             if all(write.value != call.value for write in shown):
                 yield Rule.UNCONFIRMED_SUCCESS.broken_by(*shown, call, detail=region)
+
+
+def _may_repeat_move(evidence: Evidence, call: Call) -> bool:
+    """Whether `rucket geo away` may already have moved the home to the requested region."""
+    return call.item == PLACEMENT and any(
+        it.declared_by == call.value and it.started_s <= call.ended_s
+        for it in evidence.schedule.absences
+    )
 
 
 def _check_retries(evidence: Evidence, withdrawal: Call) -> Iterator[Breach]:

@@ -3,7 +3,7 @@
 import pytest
 
 from rucket_platform.histories.regions.breach import Rule
-from rucket_platform.histories.regions.calls import Effect, Kind
+from rucket_platform.histories.regions.calls import PLACEMENT, Effect, Kind
 from rucket_platform.histories.regions.schedule import Cut, Skew
 from tests.unit.platform.histories.regions.script import Script
 
@@ -37,6 +37,27 @@ def test_a_change_must_not_succeed_in_a_partition(script):
     script.cut()
     script.store("a", "private")
     assert script.broken_rules() == {Rule.UNCONFIRMED_SUCCESS}
+
+
+@pytest.mark.parametrize(
+    ("declarations", "rules"),
+    [
+        ([], {Rule.UNCONFIRMED_SUCCESS}),
+        ([("b", "a")], {Rule.UNCONFIRMED_SUCCESS}),
+        ([("a", "b")], set()),
+    ],
+)
+def test_only_a_declaration_by_the_new_home_explains_an_unconfirmed_move(
+    script, declarations, rules
+):
+    script.store("a", "a", item=PLACEMENT)
+    script.settle()
+    for region, declared_by in declarations:
+        script.declare_away(region, declared_by)
+    script.settle()
+    script.cut()
+    script.store("b", "b", item=PLACEMENT)
+    assert script.broken_rules() == rules
 
 
 @pytest.mark.parametrize("fault", [slow_down, shift_clock])

@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import ConditionalRequestConflict, InvalidBucketState
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.content_sizes import check_not_truncated
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.s3.kept_keys import keep_distinct
 from rucket.state.commands import RenameObject
 from rucket.state.outcomes import Committed
+from rucket.state.rows import find_object_with_content
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.placement import placement_group
 
@@ -74,7 +76,7 @@ async def rename_object(
     for attempt in range(ATTEMPTS_MAX):
         is_repeatable = bool(token) and attempt == 0
         bucket, source, replaced = await context.index.look_up(
-            partial(_run_lookup, lookup, is_repeatable)
+            partial(_run_lookup, lookup, source_key, is_repeatable=is_repeatable)
         )
         if bucket.versioning:
             raise InvalidBucketState(
@@ -112,5 +114,13 @@ async def rename_object(
     raise ConditionalRequestConflict
 
 
-def _run_lookup(lookup: RenameLookup, is_repeatable: bool, snapshot: Snapshot) -> RenameTargets:  # noqa: FBT001
-    return lookup(snapshot, is_repeatable)
+def _run_lookup(
+    lookup: RenameLookup, source_key: str, snapshot: Snapshot, *, is_repeatable: bool
+) -> RenameTargets:
+    targets = lookup(snapshot, is_repeatable)
+    # A damaged object may change its name, but must not take the place of another object.
+    if targets.replaced is not None and (
+        found := find_object_with_content(snapshot, targets.bucket.bucket_id, source_key)
+    ):
+        check_not_truncated(*found)
+    return targets

@@ -88,15 +88,18 @@ def test_no_range_of_a_truncated_replica_is_read_or_copied(run, monkeypatch):
     async def story(regions):
         await _truncate_replica(regions, monkeypatch)
         (upload,) = texts(await regions.do("us", "POST /one/copy?uploads="), "UploadId")
+        await regions.do("us", "PUT /one/healthy", "text")
         source, part = {"x-amz-copy-source": "/one/key"}, {"x-amz-copy-source-range": "bytes=0-9"}
         for request, headers in (
             ("GET /one/key", {"range": "bytes=0-9"}),
             ("PUT /one/copy", source),
             ("POST /one/copy?x-rucket-clone=", source),
+            ("PUT /one/healthy?renameObject=", {"x-amz-rename-source": "/one/key"}),
             (f"PUT /one/copy?partNumber=1&uploadId={upload}", source | part),
         ):
             assert status_of(await regions.send("us", request, headers=headers)) >= 500, request
             assert "extent list is corrupt" in str(errors.pop())
+        assert (await regions.do("us", "GET /one/healthy")).body == b"text"
 
     run(story)
 

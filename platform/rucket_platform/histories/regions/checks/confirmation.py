@@ -6,6 +6,7 @@ state. These rules need no such query, because the faults show that no message c
 
 from __future__ import annotations
 
+import math
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -46,8 +47,15 @@ def _check_success(evidence: Evidence, call: Call) -> Iterator[Breach]:
 
 def _may_repeat_move(evidence: Evidence, call: Call) -> bool:
     """Whether `rucket geo away` may already have moved the home to the requested region."""
-    return call.item == PLACEMENT and any(
-        it.declared_by == call.value and it.started_s <= call.ended_s
+    if call.item != PLACEMENT:
+        return False
+    moves = evidence.setting(call.subject, PLACEMENT).writes
+    moved_s = max(
+        (it.started_s for it in moves if it.is_done and it.ended_s < call.started_s),
+        default=-math.inf,
+    )
+    return any(
+        it.declared_by == call.value and it.started_s <= call.ended_s and moved_s < it.ended_s
         for it in evidence.schedule.absences
     )
 

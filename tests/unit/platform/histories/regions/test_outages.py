@@ -60,6 +60,16 @@ def test_only_a_declaration_by_the_new_home_explains_an_unconfirmed_move(
     assert script.broken_rules() == rules
 
 
+def test_a_declaration_explains_no_move_once_the_home_has_moved_again(script):
+    script.declare_away("a", "b")
+    script.settle()
+    script.store("a", "a", item=PLACEMENT)
+    script.settle()
+    script.cut()
+    script.store("b", "b", item=PLACEMENT)
+    assert script.broken_rules() == {Rule.UNCONFIRMED_SUCCESS}
+
+
 @pytest.mark.parametrize("fault", [slow_down, shift_clock])
 @pytest.mark.parametrize(
     ("responses", "rules"),

@@ -23,6 +23,8 @@ _BUFFER_BYTES_MIN = 16 * 1024
 def _is_buffer(value):
     if isinstance(value, ssl.SSLObject):  # Its buffers are outside of Python's heap.
         return True
+    if type(value).__name__ == "ContentStream":  # It holds a buffer only if a read was pending.
+        return True
     return isinstance(value, bytes | bytearray) and len(value) >= _BUFFER_BYTES_MIN
 
 

@@ -125,6 +125,7 @@ class LongRead:
 
     def end(self) -> None:
         """Ends the read."""
+        self.on_abort = None  # The download refers to this read. A cycle would keep its buffers.
         self._readers.pinned_reads.pop(self, None)
         if not self._is_pinned:
             self._epoch.end()
